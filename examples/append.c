@@ -45,6 +45,9 @@ int main(int argument_count, char **arguments)
         }
         pyr_reader_close(reader);
     }
-    pyr_log_close(log);
+    if (pyr_log_close(log, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

@@ -61,6 +61,9 @@ int main(int argument_count, char **arguments)
     } else {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_log_close(log);
+    if (pyr_log_close(log, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

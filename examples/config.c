@@ -57,7 +57,7 @@ static enum pyr_err load(struct pyr_kv *kv,
     enum pyr_err err = pyr_kv_reader_open(kv, &reader, error);
     for (uint32_t partition = 0; err == PYR_OK && partition < info.partitions; partition++) {
         struct pyr_kv_stats stat;
-        err = pyr_kv_partition_stat(kv, partition, &stat, error);
+        err = pyr_kv_stat(kv, partition, &stat, error);
         ret_versions[partition] = err == PYR_OK ? stat.version_end : 0;
     }
     if (err == PYR_OK) {
@@ -122,7 +122,10 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_kv_close(kv);
+    if (pyr_kv_close(kv, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

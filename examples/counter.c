@@ -52,7 +52,10 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_kv_close(kv);
+    if (pyr_kv_close(kv, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

@@ -111,9 +111,7 @@ int main(int argument_count, char **arguments)
     struct pyr_store *store = NULL;
     struct pyr_kv *kv = NULL;
     struct pyr_kv_reader *reader = NULL;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
-    options.is_ordered = true;
+    struct pyr_kv_options options = {.is_ordered = true};
 
     enum pyr_err err = pyr_store_open(dir, NULL, &store, &error);
     if (err == PYR_OK) {
@@ -129,7 +127,9 @@ int main(int argument_count, char **arguments)
         fprintf(stderr, "%s\n", error.message);
     }
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    if (pyr_kv_close(kv, &error) != PYR_OK || pyr_store_close(store, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

@@ -61,6 +61,7 @@ static enum pyr_err release(struct pyr_kv *kv, int64_t token, struct pyr_error *
 {
     struct pyr_kv_change write = {.key = "report",
                                   .key_bytes = 6,
+                                  .kind = PYR_KV_DELETE,
                                   .condition = PYR_KV_IF_VERSION,
                                   .version = token};
     enum pyr_err err = pyr_kv_write(kv, &write, 1, NULL, error);
@@ -119,7 +120,10 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_kv_close(kv);
+    if (pyr_kv_close(kv, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

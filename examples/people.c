@@ -60,10 +60,8 @@ int main(int argument_count, char **arguments)
     struct pyr_error error;
     struct pyr_store *store = NULL;
     struct pyr_kv *kv = NULL;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
-    options.indexes = indexes;
-    options.index_count = sizeof indexes / sizeof indexes[0];
+    struct pyr_kv_options options = {.indexes = indexes,
+                                     .index_count = sizeof indexes / sizeof indexes[0]};
 
     enum pyr_err err = pyr_store_open(dir, NULL, &store, &error);
     if (err == PYR_OK) {
@@ -77,7 +75,9 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    if (pyr_kv_close(kv, &error) != PYR_OK || pyr_store_close(store, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

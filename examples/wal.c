@@ -175,6 +175,9 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_log_close(log);
+    if (pyr_log_close(log, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

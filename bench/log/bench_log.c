@@ -59,10 +59,8 @@ static void large_batches(const char *name, const struct bench_options *options)
     char path[PATH_BYTES_MAX];
     bench_path(options, DIR_NAME, path, sizeof path);
     bench_remove(options, DIR_NAME);
-    struct pyr_store_options store_options;
-    pyr_store_options_init(&store_options);
-    struct pyr_log_options log_options;
-    pyr_log_options_init(&log_options);
+    struct pyr_store_options store_options = {0};
+    struct pyr_log_options log_options = {0};
     log_options.sync = PYR_SYNC_ALWAYS;
     log_options.retention_bytes = RETENTION_BYTES;
 
@@ -70,13 +68,13 @@ static void large_batches(const char *name, const struct bench_options *options)
     struct pyr_log *log = nullptr;
     struct pyr_error error;
     bench_must(pyr_store_open(path, &store_options, &store, &error), &error, "open");
-    bench_must(pyr_store_log(store, "bench", 0, &log_options, &log, &error), &error, "open");
+    bench_must(pyr_store_open_log(store, "bench", 0, &log_options, &log, &error), &error, "open");
     bench_print(&(struct bench_result){.name = name,
                                        .value = append_rate(log, options),
                                        .unit = "bytes/s",
                                        .sync = "always"});
-    pyr_log_close(log);
-    pyr_store_close(store);
+    bench_must(pyr_log_close(log, &error), &error, "close");
+    bench_must(pyr_store_close(store, &error), &error, "close");
     bench_remove(options, DIR_NAME);
 }
 

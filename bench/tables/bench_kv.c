@@ -35,19 +35,17 @@ static void open_table(struct pyralog_table *pyralog_table,
 {
     char path[PATH_BYTES_MAX];
     bench_path(options, DIR_NAME, path, sizeof path);
-    struct pyr_kv_options kv_options;
-    pyr_kv_options_init(&kv_options);
+    struct pyr_kv_options kv_options = {0};
     kv_options.sync = PYR_SYNC_OS;
-    kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
+    kv_options.memory_bytes_max = TABLE_BYTES(pyralog_table->plan.keys);
     kv_options.write_through = pyralog_table->plan.write_through;
     kv_options.is_ordered = pyralog_table->plan.is_ordered;
     kv_options.memory_warm_bytes = warm_bytes;
-    struct pyr_store_options store_options;
-    pyr_store_options_init(&store_options);
+    struct pyr_store_options store_options = {0};
     uint64_t memory_bytes = pyralog_table->plan.memory_bytes;
     if (memory_bytes > 0) { /* The write cache gets the share that RocksDB's memtables get. */
-        store_options.cache_max_size = memory_bytes / 4;
-        kv_options.memory_max_size = memory_bytes - store_options.cache_max_size;
+        store_options.cache_bytes_max = memory_bytes / 4;
+        kv_options.memory_bytes_max = memory_bytes - store_options.cache_bytes_max;
         kv_options.memory_warm_bytes = 0;
         kv_options.is_larger_than_memory = true;
     }
@@ -92,8 +90,9 @@ static void *ours_add_table(void *store)
 static void ours_shut(void *store)
 {
     const struct pyralog_table *pyralog_table = store;
-    pyr_kv_close(pyralog_table->kv);
-    pyr_store_close(pyralog_table->store);
+    struct pyr_error error;
+    bench_must(pyr_kv_close(pyralog_table->kv, &error), &error, "close");
+    bench_must(pyr_store_close(pyralog_table->store, &error), &error, "close");
 }
 
 static void ours_reopen(void *store, const struct bench_options *options)
@@ -105,12 +104,13 @@ static void ours_reopen(void *store, const struct bench_options *options)
 static void ours_close(void *store, const struct bench_options *options)
 {
     struct pyralog_table *pyralog_table = store;
+    struct pyr_error error;
     if (pyralog_table->second) {
-        pyr_kv_close(pyralog_table->second->kv);
+        bench_must(pyr_kv_close(pyralog_table->second->kv, &error), &error, "close");
         free(pyralog_table->second);
     }
-    pyr_kv_close(pyralog_table->kv);
-    pyr_store_close(pyralog_table->store);
+    bench_must(pyr_kv_close(pyralog_table->kv, &error), &error, "close");
+    bench_must(pyr_store_close(pyralog_table->store, &error), &error, "close");
     bench_remove(options, DIR_NAME);
     free(pyralog_table);
 }

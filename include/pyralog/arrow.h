@@ -24,15 +24,15 @@ extern "C" {
  * library. They stay valid until their `release` is called, also after everything else has been
  * closed.
  *
- *     struct pyr_arrow_options options;
- *     pyr_arrow_options_init(&options);
  *     struct pyr_arrow *arrow = NULL;
- *     enum pyr_err err = pyr_arrow_open_topic(client, "orders", &options, &arrow, &error);
+ *     enum pyr_err err = pyr_arrow_open_topic(client, "orders", NULL, &arrow, &error);
  *     for (bool is_done = false; err == PYR_OK && !is_done;) {
  *         err = pyr_arrow_prepare(arrow, &is_done, &error);
  *     }
  *     puts(err == PYR_OK ? "the columns are known" : error.message);
- *     pyr_arrow_close(arrow);
+ *     if (pyr_arrow_close(arrow, &error) != PYR_OK) {
+ *         puts(error.message);
+ *     }
  */
 struct ArrowArray;
 struct ArrowSchema;
@@ -46,19 +46,20 @@ struct pyr_arrow_range {
     bool is_held_back;
 };
 
-/* Initialize these with pyr_arrow_options_init, then change what you need. */
+/* In each field, 0 selects the default. */
 struct pyr_arrow_options {
     /* The parts of a topic to read, in this order; NULL for all of it. They are copied. */
     const struct pyr_arrow_range *ranges;
     size_t range_count;
     /* Read only the records of a topic whose timestamps are from the first of these up to but
-     * excluding the second. */
+     * excluding the second. By default, there is no such bound. */
     int64_t start_ms;
     int64_t end_ms;
     /* The part of a table to read; NULL for all of it. It must outlive the struct pyr_arrow. */
     const struct pyr_kv_range *keys;
-    uint32_t batch_rows; /* Maximum number of rows in a batch. Batches of large rows have fewer. */
-    bool is_raw;         /* Return keys and values as bytes. */
+    /* Maximum number of rows in a batch. Batches of large rows have fewer. Default: 65,536. */
+    uint32_t batch_rows;
+    bool is_raw; /* Return keys and values as bytes. */
     /* Read all records to find the columns, even if the registry has the topic's schemas. */
     bool scans_types;
     /* Return a record that cannot be decoded, or does not fit the columns, as bytes in additional
@@ -70,9 +71,6 @@ struct pyr_arrow_options {
 
 struct pyr_arrow;
 struct pyr_arrow_reader;
-
-/** Set @options to the defaults: all records, and 65,536 rows per batch. */
-PYR_API void pyr_arrow_options_init(struct pyr_arrow_options *options);
 
 /**
  * Look up the offsets of a range of @topic. @options may be NULL. The caller must call
@@ -97,8 +95,9 @@ PYR_API enum pyr_err pyr_arrow_open_table(struct pyr_kv *kv,
                                           struct pyr_arrow **ret_arrow,
                                           struct pyr_error *reterr);
 
-/** Close @arrow (NULL does nothing), after its readers. */
-PYR_API void pyr_arrow_close(struct pyr_arrow *arrow);
+/** Close @arrow (NULL does nothing). Returns PYR_ERR_INVALID, and leaves @arrow open, if one of its
+ * readers is still open. */
+PYR_API enum pyr_err pyr_arrow_close(struct pyr_arrow *arrow, struct pyr_error *reterr);
 
 /** Do some of the work of finding the columns, which can require reading all records. Call this
  * until *@ret_is_done is true. From then on, @arrow is thread-safe. After an error, close it. */
@@ -118,7 +117,7 @@ PYR_API enum pyr_err pyr_arrow_schema(const struct pyr_arrow *arrow,
 
 /** Open a reader at the start of the prepared @arrow. Only one thread at a time may use it. The
  * caller must close it with pyr_arrow_reader_close. */
-PYR_API enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
+PYR_API enum pyr_err pyr_arrow_reader_open(struct pyr_arrow *arrow,
                                            struct pyr_arrow_reader **ret_reader,
                                            struct pyr_error *reterr);
 

@@ -36,51 +36,59 @@ extern "C" {
  *         printf("%.*s\n", (int)entry.value_bytes, (const char *)entry.value);
  *     }
  *     pyr_kv_reader_close(reader);
- *     pyr_kv_close(kv);
- *     pyr_store_close(store);
+ *     if (pyr_kv_close(kv, &error) != PYR_OK || pyr_store_close(store, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  *
  * A key's version is the offset of the record that last wrote it. A write becomes visible to
  * readers once it is as durable as the sync policy requires. Changes that are written together
  * become visible atomically. Compaction removes deleted and overwritten values from the log.
+ *
+ * In every call that writes, a key or value that is NULL with a length of 0 is empty, and never
+ * deletes anything. The rules of log.h for closing handles apply here too.
  */
 
 /*
- * Options for pyr_kv_open. Call pyr_kv_options_init before setting any field.
+ * Options for pyr_kv_open. In each field, 0 selects the default.
  *
  * With is_cache, a full table evicts its oldest keys, except those that were read since they were
  * written or last considered for eviction. A cache cannot have indexes, and the keys and values of
  * one write or transaction are limited to 1/32 of the cache's memory. Memory that a reader has
- * pinned cannot be reused: a write waits up to one second for it and then fails. A cache that is
- * reopened with too little memory keeps only its most recently written keys. A table that was last
- * opened without is_cache cannot be opened with it (PYR_ERR_INVALID).
+ * pinned cannot be reused: a write waits up to one second for it and then fails. If replace_options
+ * lowers the memory of a cache, it keeps only its most recently written keys.
  */
 struct pyr_kv_options {
-    enum pyr_sync sync;        /* Sync policy, as for a log. */
+    enum pyr_sync sync;        /* This and the next three are as in struct pyr_log_options. */
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until a write is synced. */
-    bool is_ordered;           /* Keep keys sorted, for pyr_kv_scan. Costs 12 bytes per key. */
-    bool is_cache;             /* When full, evict cold keys instead of rejecting writes. */
-    /* Target hit rate in percent. The cache uses only as much memory as this rate requires, but at
-     * least a quarter of memory_max_size. If 0, the cache uses all of memory_max_size. */
-    uint8_t cache_hit_percent;
-    uint64_t memory_max_size;   /* Memory limit for keys, values and indexes, in bytes. */
-    uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
-    uint64_t segment_bytes;     /* Maximum segment size in bytes; at most 4 GiB - 1. */
     enum pyr_compression compression;
-    /* Secondary indexes, at most 8, which are built when the table is opened. The store remembers
-     * them: NULL keeps those of the last open. To drop them all, pass any other pointer and 0. */
-    const struct pyr_kv_index *indexes;
-    size_t index_count;
-    /* pyr_kv_connect only: the read level of transactions, of watches and of new readers.
-     * Transactions use PYR_LEVEL_LEADER in place of PYR_LEVEL_LOCAL. */
-    enum pyr_level level;
+    bool write_through; /* PYR_SYNC_OS: each write reaches the kernel before it returns. */
+    bool must_exist;    /* Fail with PYR_ERR_NOT_FOUND instead of creating a new table. */
+    bool is_ordered;    /* Keep keys sorted, for pyr_kv_scan. Costs 12 bytes per key. */
     /* When full, keep all keys but only the most frequently read values in memory. A read of
      * another value waits for the log, and can fail. Served tables always work this way. */
     bool is_larger_than_memory;
-    /* PYR_SYNC_OS: if not 0, each write reaches the kernel before it returns, and so survives a
-     * crash of the process without an fsync. */
-    uint64_t write_through;
+    /* Memory limit for keys, values and indexes. Default: 1 GiB. The limit of a cache is one of the
+     * stored options below, because it decides which keys are kept. */
+    uint64_t memory_bytes_max;
+    uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
+    /* pyr_kv_connect only: the read level of transactions, of watches and of new readers.
+     * Transactions use PYR_LEVEL_LEADER in place of PYR_LEVEL_LOCAL. */
+    enum pyr_level level;
+
+    /* The store remembers the fields after the next one. For an existing table, 0 selects the
+     * stored value, and a different value is refused with PYR_ERR_INVALID. */
+
+    bool replace_options; /* Replace all of the stored options, as if the table were new. */
+    bool is_cache;        /* When full, evict cold keys instead of rejecting writes. */
+    /* Target hit rate in percent. The cache uses only as much memory as this rate requires, but at
+     * least a quarter of memory_bytes_max. By default, it uses all of memory_bytes_max. */
+    uint8_t cache_hit_percent;
+    uint64_t segment_bytes; /* As in struct pyr_log_options. */
+    /* Secondary indexes, at most 8, which are built when the table is opened. */
+    const struct pyr_kv_index *indexes;
+    size_t index_count;
     /* Space for future fields. Must be zero. */
-    uint64_t reserved[15];
+    uint64_t reserved[16];
 };
 
 /* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they
@@ -111,17 +119,26 @@ enum pyr_kv_condition {
  * value never expires. Nodes of version 0.4.0 reject such a put with PYR_ERR_INVALID. */
 #define PYR_KV_KEEP_TTL INT64_MIN
 
+/* What a change does. */
+enum pyr_kv_change_kind {
+    PYR_KV_PUT = 0,
+    PYR_KV_DELETE = 1, /* The change has no value. */
+    PYR_KV_EVENT = 2,  /* The change has only a value. See pyr_kv_txn_event. */
+};
+
 /* One put, delete or event for pyr_kv_write. */
 struct pyr_kv_change {
     const void *key;
     size_t key_bytes;
-    const void *value; /* NULL deletes the key. */
+    const void *value;
     size_t value_bytes;
-    /* Time to live, or PYR_KV_KEEP_TTL. With 0, or with 10^18 or more, the key never expires. */
-    int64_t ttl_ms;
+    enum pyr_kv_change_kind kind;
     enum pyr_kv_condition condition;
     int64_t version; /* The expected version, for PYR_KV_IF_VERSION. */
-    bool is_event;   /* Write an event, which has no key. See pyr_kv_txn_event. */
+    /* Time to live, or PYR_KV_KEEP_TTL. With 0, or with 10^18 or more, the key never expires. */
+    int64_t ttl_ms;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[2];
 };
 
 /* The range of keys to scan. A zeroed struct selects all keys in ascending order. */
@@ -171,8 +188,8 @@ struct pyr_kv_stats {
     uint64_t keys;  /* Includes deleted and expired keys that have not been removed yet. */
     uint64_t bytes; /* Memory in use. */
     uint64_t bytes_max;
-    uint64_t
-        allocations_retired; /* Allocations that will be freed once no reader references them. */
+    /* Allocations that will be freed once no reader references them. */
+    uint64_t allocations_retired;
     /* All versions below this one are visible to readers. It does not pass the first record of an
      * open Kafka transaction, so a watch can start here. */
     int64_t version_end;
@@ -210,9 +227,6 @@ struct pyr_kv_names {
 struct pyr_kv;
 struct pyr_kv_reader;
 
-/** Set @options to the defaults, which include a memory limit of 1 GiB. */
-PYR_API void pyr_kv_options_init(struct pyr_kv_options *options);
-
 /**
  * Open the table @name in @store, creating it if it does not exist. Blocks while it loads the
  * snapshot and replays the log.
@@ -220,13 +234,22 @@ PYR_API void pyr_kv_options_init(struct pyr_kv_options *options);
  * @options may be NULL. The table is stored in partition 0 of the topic @name. The caller must
  * close it with pyr_kv_close before closing the store.
  *
- * Errors: those of pyr_store_log; PYR_ERR_NO_MEMORY if the table does not fit in memory_max_size;
- * PYR_ERR_CORRUPT if a record cannot be read.
+ * Version 0.4.0 and earlier did not mark tables. In a store of that age, a log that is not known to
+ * be a table or a plain log opens as a table, and stays unchanged until the first write.
+ *
+ * Errors: those of pyr_store_open_log; PYR_ERR_INVALID if @name is a plain log; PYR_ERR_TABLE_FULL if
+ * the table does not fit in memory_bytes_max; PYR_ERR_CORRUPT if a record cannot be read.
  */
 PYR_API enum pyr_err pyr_kv_open(struct pyr_store *store,
                                  const char *name,
                                  const struct pyr_kv_options *options,
                                  struct pyr_kv **ret_kv,
+                                 struct pyr_error *reterr);
+
+/** Delete the table @name, with its snapshot and stored options, as pyr_store_delete_log deletes a
+ * log. Errors: those of that call; PYR_ERR_INVALID if @name is a plain log. */
+PYR_API enum pyr_err pyr_kv_drop(struct pyr_store *store,
+                                 const char *name,
                                  struct pyr_error *reterr);
 
 /** List the tables of the store in the directory @path, which any process may have open. The caller
@@ -246,10 +269,10 @@ PYR_API void pyr_kv_list_free(struct pyr_kv_names *list);
  * survived kill -9 when the call began, and may have later ones, but never a part of an atomic
  * write.
  *
- * @options may be NULL; only is_ordered, memory_max_size and indexes are used. All values must fit
+ * @options may be NULL; only is_ordered, memory_bytes_max and indexes are used. Without indexes or replace_options, the view has the stored indexes. All values must fit
  * in memory. The view cannot be watched. The caller must close it with pyr_kv_close.
  *
- * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_NO_MEMORY; PYR_ERR_CORRUPT,
+ * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_INVALID if @name is a plain log; PYR_ERR_TABLE_FULL; PYR_ERR_CORRUPT,
  * also if the store needs the recovery of pyr_store_open after a power failure.
  */
 PYR_API enum pyr_err pyr_kv_open_read_only(const char *path,
@@ -259,34 +282,27 @@ PYR_API enum pyr_err pyr_kv_open_read_only(const char *path,
                                            struct pyr_error *reterr);
 
 /**
- * Open a read-only view of @kv as it was at @version. A version is an offset in the table's log,
+ * Open a read-only view of one @partition of @kv (0 if it is embedded) as it was at @version. A version is an offset in the partition's log,
  * and the view contains all changes below that offset. This call replays the log from its start,
  * and uses as much memory as the table needed at that version.
  *
- * @options may be NULL; only is_ordered, memory_max_size and indexes are used. The caller must
+ * @options may be NULL; only is_ordered, memory_bytes_max and indexes are used. The caller must
  * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
  * the view contains only part of that write. To avoid this, pass the offset_end that a write
  * returned, or the result of pyr_kv_pin. Values that have expired by now are not visible.
  * A Kafka transaction counts from the offset of its commit marker, until its records are compacted.
  *
  * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
- * records needed to rebuild it were compacted or deleted; PYR_ERR_INVALID if @kv has several
- * partitions; PYR_ERR_BUSY if the leader of a served table changed during the call, or compacted a
+ * records needed to rebuild it were compacted or deleted; PYR_ERR_INVALID if there is no such
+ * partition; PYR_ERR_BUSY if the leader of a served table changed during the call, or compacted a
  * transaction that the call was reading.
  */
 PYR_API enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
+                                       uint32_t partition,
                                        int64_t version,
                                        const struct pyr_kv_options *options,
                                        struct pyr_kv **ret_view,
                                        struct pyr_error *reterr);
-
-/** Like pyr_kv_open_as_of, for a view of the keys in one @partition. */
-PYR_API enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
-                                                 uint32_t partition,
-                                                 int64_t version,
-                                                 const struct pyr_kv_options *options,
-                                                 struct pyr_kv **ret_view,
-                                                 struct pyr_error *reterr);
 
 /**
  * Connect to the table @name that the cluster of @client serves. Create the table first, with
@@ -304,7 +320,7 @@ PYR_API enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
  *   - Nodes keep no old values. Where a pinned reader or a transaction would need one, the read
  *     fails with PYR_ERR_CONDITION. A read of a missing key or of a range can also fail after 256
  *     deletions or expiring puts in its partition, and an index scan fails after any write. A view
- *     from pyr_kv_partition_open_as_of never conflicts, but cannot be watched.
+ *     from pyr_kv_open_as_of never conflicts, but cannot be watched.
  *   - pyr_kv_snapshot returns PYR_ERR_UNSUPPORTED, and pyr_kv_log returns NULL.
  *
  * Errors: PYR_ERR_NOT_FOUND if there is no such topic; PYR_ERR_INVALID if it is not a table.
@@ -321,17 +337,21 @@ PYR_API void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_in
 /** Return the partition of @kv that holds @key. Thread-safe. */
 PYR_API uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_bytes);
 
-/** Close @kv, as pyr_log_close closes a log. If the log is much larger than the live data, it is
- * compacted first. Does nothing if @kv is NULL. All readers must be
- * closed first, and no other call on @kv may be in progress. */
-PYR_API void pyr_kv_close(struct pyr_kv *kv);
+/**
+ * Close @kv, as pyr_log_close closes a log. If the log is much larger than the live data, it is
+ * compacted first.
+ *
+ * Errors: PYR_ERR_FAILED as for pyr_log_close; PYR_ERR_INVALID, which leaves @kv open, if a reader,
+ * transaction, watch, view, SQL session or Arrow source still uses it.
+ */
+PYR_API enum pyr_err pyr_kv_close(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Return the log that backs @kv. Records appended directly to the log do not appear in the table
+/** Return the log that backs @kv, which owns it. Records appended directly to the log do not appear in the table
  * until it is reopened. */
 PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
 
 /**
- * Write @count changes atomically, and wait until they are as durable as the sync policy requires.
+ * Write @count @changes atomically, and wait until they are as durable as the sync policy requires.
  * Readers see all of the changes or none, and a crash keeps all of them or none. Thread-safe.
  *
  * Each condition is evaluated after the preceding changes in the call. Deleting a missing key is a
@@ -339,15 +359,15 @@ PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
  * nothing changed. Each change gets one offset, in order, and that offset is the key's new version.
  *
  * Errors:
- *   PYR_ERR_CONDITION  A condition was not met, and nothing was written. The message names the key.
- *   PYR_ERR_NO_MEMORY  The table is full. Deletes still work.
- *   PYR_ERR_TOO_LARGE  A key exceeds 64 KiB, or the changes do not fit in one batch.
+ *   PYR_ERR_CONDITION   A condition was not met. Nothing was written. The message names the key.
+ *   PYR_ERR_TABLE_FULL  The table has reached its memory limit. Deletes still work.
+ *   PYR_ERR_TOO_LARGE   A key exceeds 64 KiB, or the changes do not fit in one batch.
  *
  * The errors of pyr_log_append also apply, except that on a full disk a write that the log has
  * already accepted waits for space, and only later writes are rejected.
  */
 PYR_API enum pyr_err pyr_kv_write(struct pyr_kv *kv,
-                                  const struct pyr_kv_change *writes,
+                                  const struct pyr_kv_change *changes,
                                   size_t count,
                                   struct pyr_receipt *ret_receipt,
                                   struct pyr_error *reterr);
@@ -401,10 +421,10 @@ PYR_API enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                                 int64_t *ret_sum,
                                 struct pyr_error *reterr);
 
-/** Like pyr_kv_add, with the key and condition of @write, which must have no value. Its TTL applies
+/** Like pyr_kv_add, with the key and condition of @change, which must be a put without a value. Its TTL applies
  * only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
 PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
-                                      const struct pyr_kv_change *write,
+                                      const struct pyr_kv_change *change,
                                       int64_t amount,
                                       int64_t *ret_sum,
                                       struct pyr_receipt *ret_receipt,
@@ -424,16 +444,12 @@ PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
  */
 PYR_API enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Fill @ret_stat with the statistics of the embedded table @kv, or with zeros if @kv is served.
- * Thread-safe. */
-PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stats *ret_stat);
-
-/** Fill @ret_stat with the statistics of @partition of @kv; for a served table, as its leader
+/** Fill @ret_stat with the statistics of @partition of @kv (0 if it is embedded); for a served table, as its leader
  * reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such partition. */
-PYR_API enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
-                                           uint32_t partition,
-                                           struct pyr_kv_stats *ret_stat,
-                                           struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_kv_stat(struct pyr_kv *kv,
+                                 uint32_t partition,
+                                 struct pyr_kv_stats *ret_stat,
+                                 struct pyr_error *reterr);
 
 /** Open a reader of @kv. The caller must close it with pyr_kv_reader_close. A reader is not
  * thread-safe, so each reading thread needs its own. Returns PYR_ERR_BUSY if 256 readers are
@@ -583,8 +599,9 @@ PYR_API void pyr_kv_release(struct pyr_kv_reader *reader);
  *                change.value ? "was updated" : "was deleted");
  *     }
  *     pyr_kv_watch_close(watch);
- *     pyr_kv_close(kv);
- *     pyr_store_close(store);
+ *     if (pyr_kv_close(kv, &error) != PYR_OK || pyr_store_close(store, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  */
 
 struct pyr_kv_watch;
@@ -601,6 +618,9 @@ struct pyr_kv_watch;
  *
  * The table need not be ordered. A watcher is not thread-safe. The caller must close it with
  * pyr_kv_watch_close before closing the table.
+ *
+ * A watch of an embedded table keeps compaction from removing the deletions that it has yet to
+ * return, as long as it is at most 1,000,000 changes behind and the disk is not full.
  *
  * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
  * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`. The first of these
@@ -664,22 +684,17 @@ PYR_API enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
                                              struct pyr_error *reterr);
 
 /**
- * Declare that all events below @version have been processed. Compaction may then remove them from
+ * Declare that all events below @version in @partition (0 if @kv is embedded) have been processed. Compaction may then remove them from
  * the log, so a watcher that starts at an earlier version can miss them. Thread-safe.
  *
  * The version is not persisted: call this periodically, and again after every restart. Returns
- * PYR_ERR_OUT_OF_RANGE if @version does not exist yet, and PYR_ERR_INVALID if @kv has several
- * partitions.
+ * PYR_ERR_OUT_OF_RANGE if @version does not exist yet, and PYR_ERR_INVALID if there is no such
+ * partition.
  */
 PYR_API enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
+                                        uint32_t partition,
                                         int64_t version,
                                         struct pyr_error *reterr);
-
-/** Like pyr_kv_events_done, for one @partition. */
-PYR_API enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
-                                                  uint32_t partition,
-                                                  int64_t version,
-                                                  struct pyr_error *reterr);
 
 /*
  * -- Transactions --
@@ -704,8 +719,9 @@ PYR_API enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
  *     }
  *     enum pyr_err err = pyr_kv_txn_commit(txn, NULL, &error);
  *     printf("%s\n", err == PYR_OK ? "there are apples" : error.message);
- *     pyr_kv_close(kv);
- *     pyr_store_close(store);
+ *     if (pyr_kv_close(kv, &error) != PYR_OK || pyr_store_close(store, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  *
  * On a served table, the first read takes the snapshot. A later read of a key that has changed
  * since then fails the transaction with a conflict, even if it is read-only. A transaction can scan

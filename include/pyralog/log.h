@@ -32,14 +32,23 @@ extern "C" {
  *         printf("offset %lld, on stable storage: %u\n", (long long)receipt.offset,
  *                receipt.replicas_durable);
  *     }
- *     pyr_log_close(log);
+ *     if (pyr_log_close(log, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  *
- * Retention and compaction run in the background, for every log that has been opened since the
- * store was, even if the log has been closed again. Retention never deletes the active segment.
+ * A store remembers whether each log is a table (kv.h), and the options that decide which of its
+ * records are kept. Opening a log never changes them, unless replace_options is set. Retention and
+ * compaction run in the background, for every log that has been opened since the store was, even if
+ * the log has been closed again. Retention never deletes the active segment.
  *
- * The library's threads block all signals. In a forked child, every function that can fail returns
- * PYR_ERR_FORKED, and the close functions do nothing. A write that would exceed RLIMIT_FSIZE is
- * treated as a full disk, and does not raise SIGXFSZ.
+ * Close a handle after those that were opened from it. Otherwise the close function returns
+ * PYR_ERR_INVALID, says what is still open, and leaves the handle open. After any other result, the
+ * handle is gone. Closing NULL does nothing. No other call on the handle may be in progress.
+ *
+ * An open store follows its directory if that is renamed, and ignores chdir(). The library's
+ * threads block all signals. A forked child does not inherit the store's lock. There, every
+ * function that can fail returns PYR_ERR_FORKED, and closing has no effect. A write that would
+ * exceed RLIMIT_FSIZE is treated as a full disk, and does not raise SIGXFSZ.
  */
 
 /* The I/O backend used to write files. */
@@ -49,47 +58,62 @@ enum pyr_backend {
     PYR_BACKEND_URING = 2, /* io_uring; opening fails if it is unavailable. */
 };
 
-/* Options for pyr_store_open. Call pyr_store_options_init before setting any field. */
+/* Options for pyr_store_open. In each field, 0 selects the default. */
 struct pyr_store_options {
     enum pyr_backend backend;
-    bool must_exist;         /* Fail instead of creating a new store. */
-    bool cache_enabled;      /* If false, each append is written to its segment immediately. */
-    uint64_t cache_max_size; /* Size of the cache of recent appends, flushed or not, in bytes. */
-    /* Time until a cached append is flushed to its segment. A shard with many active logs waits
-     * this long for every 16 of them, up to 30 seconds. */
-    uint32_t max_buffer_time_ms;
-    uint64_t wal_file_bytes; /* Size of each WAL file. If 0, the size follows the load. */
+    bool must_exist;        /* Fail with PYR_ERR_NOT_FOUND instead of creating a new store. */
+    bool without_cache;     /* Write each append to its segment immediately. */
+    bool accept_clock_step; /* Let past steps of the system clock age the data. */
+    /* Size of the cache of recent appends, flushed or not. Default: 256 MiB. */
+    uint64_t cache_bytes_max;
+    /* Time until a cached append is flushed to its segment, or PYR_OFF for no delay. A shard with
+     * many active logs waits this long for every 16 of them, up to 30 seconds. Default: 1000. */
+    int32_t max_buffer_time_ms;
     uint32_t wal_files_max;  /* Maximum WAL files. Full files are checkpointed and reused. */
-    /* How long a deleted log can be restored, counting only time that the store is open. */
-    uint64_t delete_grace_ms;
-    uint64_t scrub_bytes_per_s;      /* Read rate of the background scrub; 0 disables it. */
-    uint64_t scrub_interval_ms;      /* Time from the start of one scrub pass to the next. */
-    uint64_t compaction_bytes_per_s; /* Read rate limit of compaction; 0: unlimited. */
-    bool accept_clock_step;          /* Let past steps of the system clock age the data. */
-    /* Number of shards, each with its own WAL and a share of the logs. 0 keeps the current number
-     * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
+    uint64_t wal_file_bytes; /* Size of each WAL file. By default, the size follows the load. */
+    /* Read rate of the background scrub, or PYR_OFF for no scrub. Default: 4 MiB per second. */
+    int64_t scrub_bytes_per_s;
+    /* Time from the start of one scrub pass to the next, or PYR_OFF for no pause. Default: a week. */
+    int64_t scrub_interval_ms;
+    uint64_t compaction_bytes_per_s; /* Read rate limit of compaction. Default: no limit. */
+    int32_t slow_request_ms;         /* Threshold of the slow log, or PYR_OFF. Default: 100. */
+
+    /* The store remembers the next two. 0 keeps the stored value, and any other replaces it. */
+
+    /* Number of shards, each with its own WAL and a share of the logs. A new store has one. Another
+     * number reshards the store; see pyr_store_open. */
     uint32_t shards;
-    uint32_t slow_request_ms; /* Threshold of the slow log; 0 disables it. The default is 100. */
+    /* How long a deleted log can be restored, counting only time that the store is open, or PYR_OFF
+     * for not at all. In a new store, this is an hour. */
+    int64_t delete_grace_ms;
     /* Space for future fields. Must be zero. */
     uint64_t reserved[16];
 };
 
-/* Options for opening a log. Call pyr_log_options_init before setting any field. */
+/* Options for opening a log. In each field, 0 selects the default. */
 struct pyr_log_options {
     enum pyr_sync sync;
-    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until an append is synced. */
-    bool write_through;        /* PYR_SYNC_OS: write each append to the kernel before returning. */
-    /* Sync the segment before an append returns. Requires the cache to be disabled. */
-    bool sync_on_write;
-    bool use_mmap;     /* Read with mmap. Risks SIGBUS if another process truncates the files. */
-    bool is_compacted; /* Compact the log: keep only the latest record for each key. */
+    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until a sync. Default: 5. */
     enum pyr_compression compression;
-    uint64_t segment_bytes;   /* Maximum segment size in bytes; at most 4 GiB - 1. */
-    uint64_t segment_ms;      /* Roll the active segment at this age, even if idle; 0: never. */
-    uint64_t retention_ms;    /* Delete segments this long after their last append; 0: never. */
-    uint64_t retention_bytes; /* Delete the oldest segments above this total size; 0: never. */
-    struct pyr_compaction compaction;      /* Applies if is_compacted is set. */
+    bool write_through; /* PYR_SYNC_OS: write each append to the kernel before returning. */
+    bool sync_on_write; /* Sync the segment before an append returns. Requires without_cache. */
+    bool use_mmap;      /* Read with mmap. Risks SIGBUS if another process truncates the files. */
+    bool must_exist;    /* Fail with PYR_ERR_NOT_FOUND instead of creating a new log. */
+    /* Open an existing log, or the log of a table, only to read it, back it up or repair it.
+     * Changes fail, the stored options are ignored, and no retention or compaction starts. */
+    bool for_repair;
     const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
+
+    /* The store remembers the fields after the next one. For an existing log, 0 selects the stored
+     * value, and a different value is refused with PYR_ERR_INVALID. */
+
+    bool replace_options;     /* Replace all of the stored options, as if the log were new. */
+    bool is_compacted;        /* Compact the log: keep only the latest record for each key. */
+    uint64_t segment_bytes;   /* Maximum segment size; at most 4 GiB - 1. Default: 1 GiB. */
+    uint64_t segment_ms;      /* Roll the active segment at this age. Default: PYR_FOREVER. */
+    uint64_t retention_ms;    /* Keep segments this long after an append. Default: PYR_FOREVER. */
+    uint64_t retention_bytes; /* Delete the oldest segments above this. Default: PYR_FOREVER. */
+    struct pyr_compaction compaction; /* Applies if is_compacted is set. */
     /* Space for future fields. Must be zero. */
     uint64_t reserved[16];
 };
@@ -149,7 +173,7 @@ struct pyr_store_stats {
     uint64_t logs;
     uint32_t shards;
     uint64_t logs_deleted; /* Deleted logs that can still be restored. */
-    /* Completed scrub passes over all logs. For the other scrub counters, see pyr_log_stat. */
+    /* Completed scrub passes over all logs. For the other scrub counters, see pyr_log_stats. */
     uint64_t scrub_passes;
     uint64_t scrub_bytes;
     uint64_t scrub_corruptions;
@@ -183,13 +207,6 @@ struct pyr_store;
 struct pyr_log;
 struct pyr_reader;
 
-/** Set @options to the defaults: deleted logs can be restored for an hour, and the scrub reads
- * 4 MiB per second, once a week. */
-PYR_API void pyr_store_options_init(struct pyr_store_options *options);
-
-/** Set every field of @options to its default. */
-PYR_API void pyr_log_options_init(struct pyr_log_options *options);
-
 /**
  * Open the store in the directory @path, creating it if it does not exist. Blocks while it recovers
  * from a crash.
@@ -214,9 +231,9 @@ PYR_API enum pyr_err pyr_store_open(const char *path,
                                     struct pyr_store **ret_store,
                                     struct pyr_error *reterr);
 
-/** Flush and sync all buffered data, and close @store. Does nothing if @store is NULL. All of its
- * logs must be closed first. */
-PYR_API void pyr_store_close(struct pyr_store *store);
+/** Flush the cache and close @store. This loses no records, because closing a log or table has
+ * synced it. Returns PYR_ERR_INVALID if one of those is still open. */
+PYR_API enum pyr_err pyr_store_close(struct pyr_store *store, struct pyr_error *reterr);
 
 /** Fill @ret_recovery with the report of the recovery that ran when @store was opened.
  * Thread-safe. */
@@ -259,15 +276,23 @@ PYR_API enum pyr_err pyr_store_write_slow_log(struct pyr_store *store,
 /**
  * Open the log @topic-@partition in @store, creating it if it does not exist.
  *
- * @options may be NULL. The caller must close the log with pyr_log_close. Returns PYR_ERR_LOCKED if
- * the log is already open.
+ * @options may be NULL. The caller must close the log with pyr_log_close.
+ *
+ * Version 0.5.0 and earlier stored no options. Such a log keeps all of its records until it is
+ * first opened with any of those options, which are then stored.
+ *
+ * Errors, none of which changes the log:
+ *   PYR_ERR_LOCKED     The log is already open.
+ *   PYR_ERR_NOT_FOUND  There is no such log, and must_exist or for_repair is set.
+ *   PYR_ERR_INVALID    The log is a table, or an option is invalid or differs from the stored one.
+ *   PYR_ERR_CORRUPT    The stored options are damaged. Give them again, with replace_options.
  */
-PYR_API enum pyr_err pyr_store_log(struct pyr_store *store,
-                                   const char *topic,
-                                   uint32_t partition,
-                                   const struct pyr_log_options *options,
-                                   struct pyr_log **ret_log,
-                                   struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_store_open_log(struct pyr_store *store,
+                                        const char *topic,
+                                        uint32_t partition,
+                                        const struct pyr_log_options *options,
+                                        struct pyr_log **ret_log,
+                                        struct pyr_error *reterr);
 
 /**
  * Delete the log @topic-@partition. The deletion is immediate and durable, and the name can be
@@ -275,11 +300,11 @@ PYR_API enum pyr_err pyr_store_log(struct pyr_store *store,
  *
  * The log's directory is renamed, and is removed after the store has been open for another
  * delete_grace_ms. Until then, pyr_store_restore_log can undo the deletion. If the log is open,
- * calls on its handle return PYR_ERR_NOT_FOUND, and the handle must still be closed. Records that a
+ * appends and reads on it return PYR_ERR_CLOSED, and the handle must still be closed. Records that a
  * reader has already returned stay valid.
  *
- * Errors: PYR_ERR_NOT_FOUND if there is no such log; PYR_ERR_DISK_FULL if the log's buffered
- * records cannot be flushed. On error, the log is unchanged.
+ * Errors: PYR_ERR_NOT_FOUND if there is no such log; PYR_ERR_LOCKED if it is open as a table;
+ * PYR_ERR_DISK_FULL if its buffered records cannot be flushed. On error, the log is unchanged.
  */
 PYR_API enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                           const char *topic,
@@ -287,7 +312,7 @@ PYR_API enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                           struct pyr_error *reterr);
 
 /**
- * Restore the deleted log @topic-@partition with all of its records. Blocks. Thread-safe.
+ * Restore the deleted log @topic-@partition with its records and options. For a dropped table, pass its name and 0. Blocks. Thread-safe.
  *
  * If several logs with this name were deleted, @log_id selects one: it is the 32 hexadecimal digits
  * in the name of the log's directory. Otherwise @log_id may be NULL.
@@ -302,21 +327,22 @@ PYR_API enum pyr_err pyr_store_restore_log(struct pyr_store *store,
                                            struct pyr_error *reterr);
 
 /** Open a store with a single log in the directory @path. This combines pyr_store_open and
- * pyr_store_log, and returns the errors of both. Closing the log also closes the store. */
+ * pyr_store_open_log, and returns the errors of both. Closing the log also closes the store. */
 PYR_API enum pyr_err pyr_log_open(const char *path,
                                   const struct pyr_log_options *options,
                                   struct pyr_log **ret_log,
                                   struct pyr_error *reterr);
 
 /**
- * Sync all appended records and close @log. Does nothing if @log is NULL. No other call on @log may
- * be in progress.
+ * Sync all appended records and close @log. If the disk is full, this waits up to one second for
+ * space. To wait longer, repeat pyr_log_sync first.
  *
- * If the disk is full, this waits up to one second for space and then drops the records that are
- * still only in memory. With the sync policies `batch` and `os`, these may have been acknowledged;
- * call pyr_log_sync first to find out which records are affected.
+ * Errors:
+ *   PYR_ERR_INVALID  A reader is open, or @log belongs to a table. @log stays open.
+ *   PYR_ERR_FAILED   @log is closed, but its last records could not be synced, and may be lost. With
+ *                    the sync policies `batch` and `os`, they may have been acknowledged.
  */
-PYR_API void pyr_log_close(struct pyr_log *log);
+PYR_API enum pyr_err pyr_log_close(struct pyr_log *log, struct pyr_error *reterr);
 
 /** Return the store that contains @log. */
 PYR_API struct pyr_store *pyr_log_store(struct pyr_log *log);
@@ -403,7 +429,7 @@ PYR_API enum pyr_err pyr_log_delete_before(struct pyr_log *log,
  * The store is created if needed, and can hold the copies of many logs. Only the records that the
  * copy lacks are copied, so calling this again updates a backup or resumes an interrupted one. On
  * success, the copy durably has every record that was appended before the call, and the same log
- * start offset. To restore, open that store in place of the original.
+ * start offset and stored options. To restore, open that store in place of the original.
  *
  * Errors: those of pyr_store_open and pyr_log_append, and:
  *   PYR_ERR_FOREIGN       @path has a copy of a different log with the same name.
@@ -423,8 +449,8 @@ PYR_API enum pyr_err pyr_log_backup(struct pyr_log *log,
  * records keep their offsets, and the damaged bytes are moved to the log's quarantine/ directory.
  * The disk needs space for a copy of one segment.
  *
- * To repair a table, close it, and open its log with pyr_store_log, with the table's name and
- * partition 0. A key whose latest record is dropped gets its previous value again.
+ * To repair a table, close it, and open its log with pyr_store_open_log, with the table's name,
+ * partition 0 and for_repair. A key whose latest record is dropped gets its previous value again.
  *
  * Errors: those of pyr_store_open for the backup, and:
  *   PYR_ERR_CORRUPT      Damaged records without a copy remain. The message gives their offsets.

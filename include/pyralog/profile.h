@@ -43,29 +43,30 @@ enum pyr_profile_format {
     PYR_PROFILE_CSV, /* A trace of cache lookups. */
 };
 
+/* In each field, 0 selects the default. */
 struct pyr_profile_options {
     uint32_t hz; /* Samples per second of CPU time, from 1 to 1000. The default is 99. */
     /* Continuous mode: export a pprof profile and begin a new one at this interval, and export the
      * last one when the profiler stops. At least 1000; the default of 0 exports nothing. */
     uint64_t interval_ms;
-    /* If not NULL, profiles are saved here as NAME-TIME.pb.gz. Created if missing. Copied. */
+    /* If not NULL, profiles are saved here as NAME-TIME.pb.gz. Created if missing. Copied. A
+     * relative path starts at the working directory of pyr_profile_start. */
     const char *directory;
     const char *name;      /* The default is "cpu". Copied. */
-    uint64_t retention_ms; /* Delete older files with this name. Default: 7 days. 0: never. */
+    uint64_t retention_ms; /* Delete older files of this name, or PYR_FOREVER. Default: 7 days. */
     /* If not NULL, called on the profiler's thread with each profile, for example to upload it.
      * @error is NULL unless saving failed. @data is NULL if there was no memory for the profile.
      * The callback must not stop the profiler. */
     void (*on_export)(void *ctx, const void *data, size_t bytes, const struct pyr_error *error);
     void *ctx;
     /* Continuous mode: lower the rate while sampling takes more than this many millionths of the
-     * CPU time. A sample then counts as several. The default is 10000, which is 1%. 0: no limit. */
-    uint32_t overhead_max_ppm;
+     * CPU time. A sample then counts as several. PYR_OFF: no limit. Default: 10000, which is 1%. */
+    int32_t overhead_max_ppm;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 struct pyr_profile;
-
-/** Set every field of @options to its default. */
-PYR_API void pyr_profile_options_init(struct pyr_profile_options *options);
 
 /**
  * Start a profiler. @options may be NULL for the defaults. Stop it with pyr_profile_stop().

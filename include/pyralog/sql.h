@@ -33,7 +33,9 @@ extern "C" {
  *         fprintf(stderr, "%s\n", error.message);
  *     }
  *     pyr_sql_finalize(statement);
- *     pyr_sql_close(sql);
+ *     if (pyr_sql_close(sql, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  */
 
 enum pyr_sql_type {
@@ -73,11 +75,12 @@ typedef bool pyr_sql_progress_fn(void *ctx, uint64_t rows, uint64_t rows_estimat
  * the call returns. Return false to cancel the statement. Must not use the session. */
 typedef bool pyr_sql_rows_fn(void *ctx, const struct pyr_sql_result *part);
 
-/* Session options. Initialize them with pyr_sql_options_init, then change what you need. */
+/* Session options. In each field, 0 selects the default. */
 struct pyr_sql_options {
     enum pyr_level level;
-    uint64_t result_bytes_max; /* For one result, and again for its hash joins; at most 512 MiB. */
-    /* Memory for the result cache; 0 disables it. A cached result is returned only if no table or
+    /* Memory for one result, and again for its hash joins; at most 512 MiB. Default: 256 MiB. */
+    uint64_t result_bytes_max;
+    /* Memory for the result cache. Default: none. A cached result is returned only if no table or
      * topic that it was read from has a new version. PYR_LEVEL_LOCAL disables the cache. */
     uint64_t cache_bytes_max;
     pyr_sql_progress_fn *on_progress; /* May be NULL. */
@@ -85,13 +88,12 @@ struct pyr_sql_options {
     /* If set, a result may have any size. Whenever its rows take 8 MiB, or result_bytes_max if that
      * is less, they go to this function. pyr_sql_execute returns the remaining rows. */
     pyr_sql_rows_fn *on_rows;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 struct pyr_sql;
 struct pyr_sql_statement;
-
-/** Set @options to the defaults: PYR_LEVEL_LEADER, results of up to 256 MiB, and no cache. */
-PYR_API void pyr_sql_options_init(struct pyr_sql_options *options);
 
 /**
  * Open a session on the tables and topics of @client's cluster. @client may be NULL if all tables
@@ -105,8 +107,9 @@ PYR_API enum pyr_err pyr_sql_open(struct pyr_client *client,
                                   struct pyr_sql **ret_sql,
                                   struct pyr_error *reterr);
 
-/** Close @sql (NULL does nothing). Finalize its statements first. */
-PYR_API void pyr_sql_close(struct pyr_sql *sql);
+/** Close @sql (NULL does nothing). Returns PYR_ERR_INVALID, and leaves @sql open, if one of its
+ * statements has not been finalized. */
+PYR_API enum pyr_err pyr_sql_close(struct pyr_sql *sql, struct pyr_error *reterr);
 
 /** Make @kv, such as an embedded table, available as @name, which must not be the name of a topic.
  * @kv must stay open until @sql is closed. Unless @kv is ordered, only lookups by key work. */
@@ -121,7 +124,7 @@ PYR_API enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
  * and actual rows and times, instead of its rows.
  *
  * PYR_ERR_INVALID: @text is malformed, names an unknown table or column, or modifies a table.
- * PYR_ERR_CLOSED: on_progress canceled the search of a table for its fields.
+ * PYR_ERR_CANCELED: on_progress canceled the search of a table for its fields.
  */
 PYR_API enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
                                      const char *text,
@@ -134,8 +137,8 @@ PYR_API enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
  *
  * Errors: those of reading a table or topic; PYR_ERR_INVALID if @count is wrong, or if a field of
  * a value that is not JSON is read; PYR_ERR_TOO_LARGE if the result exceeds result_bytes_max, and
- * there is no on_rows; PYR_ERR_CLOSED if `SELECT *` met a new field after a call of on_rows, if a
- * callback canceled the statement, or if a table was recreated or its indexes changed (execute the
+ * there is no on_rows; PYR_ERR_CANCELED if a callback canceled the statement; PYR_ERR_CLOSED if
+ * `SELECT *` met a new field after a call of on_rows, or if a table was recreated or its indexes changed (execute the
  * statement again).
  */
 PYR_API enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,

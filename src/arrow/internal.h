@@ -51,6 +51,7 @@ struct pyr_arrow {
     struct arrow_scan scan; /* For pyr_arrow_prepare. */
     bool has_checked_keys;  /* The registry has been asked whether the keys have a subject. */
     bool is_prepared;
+    _Atomic unsigned reader_count;
 };
 
 /** Return the bytes of the field @kind of @record. */

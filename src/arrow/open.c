@@ -6,13 +6,7 @@
 #include "arrow/internal.h"
 #include "base/assert.h"
 #include "base/reserved.h"
-
-void pyr_arrow_options_init(struct pyr_arrow_options *options)
-{
-    *options = (struct pyr_arrow_options){.start_ms = INT64_MIN,
-                                          .end_ms = INT64_MAX,
-                                          .batch_rows = ARROW_BATCH_ROWS_DEFAULT};
-}
+#include "embed/kv_children.h"
 
 static enum pyr_err set_up_arrow(struct pyr_arrow *arrow,
                                  const char *name,
@@ -23,13 +17,18 @@ static enum pyr_err set_up_arrow(struct pyr_arrow *arrow,
     struct strbuf text = strbuf_of(source->name, sizeof source->name);
 
     arrow->columns.region = (struct region){.io = source->io, .bytes_max = ARROW_COLUMNS_BYTES_MAX};
-    pyr_arrow_options_init(&source->options);
     if (options) {
         TRY(RESERVED_CHECK(options, reterr));
         source->options = *options;
     }
     if (source->options.batch_rows == 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "batch_rows must be at least 1");
+        source->options.batch_rows = ARROW_BATCH_ROWS_DEFAULT;
+    }
+    if (source->options.start_ms == 0) {
+        source->options.start_ms = INT64_MIN;
+    }
+    if (source->options.end_ms == 0) {
+        source->options.end_ms = INT64_MAX;
     }
     if (!source->kv) {
         TRY(api_check_topic(name, reterr));
@@ -62,9 +61,10 @@ static enum pyr_err open_arrow(struct pyr_kv *kv,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }
     arrow->source = (struct arrow_source){.io = io, .client = client, .kv = kv};
+    kv_add_child(kv, KV_CHILD_QUERY);
     enum pyr_err err = set_up_arrow(arrow, name, options, reterr);
     if (err != PYR_OK) {
-        pyr_arrow_close(arrow);
+        IGNORE_ERROR(pyr_arrow_close(arrow, nullptr), "it has no readers");
         return err;
     }
     *ret_arrow = arrow;
@@ -92,11 +92,18 @@ enum pyr_err pyr_arrow_open_table(struct pyr_kv *kv,
     return open_arrow(kv, name, client, options, ret_arrow, reterr);
 }
 
-void pyr_arrow_close(struct pyr_arrow *arrow)
+enum pyr_err pyr_arrow_close(struct pyr_arrow *arrow, struct pyr_error *reterr)
 {
     if (!arrow) {
-        return;
+        return PYR_OK;
     }
+    if (arrow->reader_count > 0) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "cannot close the Arrow source while it has open readers (%u); close them first",
+            arrow->reader_count);
+    }
+    struct pyr_kv *kv = arrow->source.kv;
     struct io *io = arrow->source.io;
     bool owns_io = !arrow->source.client;
 
@@ -107,6 +114,8 @@ void pyr_arrow_close(struct pyr_arrow *arrow)
     if (owns_io) {
         io_destroy(io);
     }
+    kv_remove_child(kv, KV_CHILD_QUERY);
+    return PYR_OK;
 }
 
 const struct pyr_arrow_range *pyr_arrow_ranges(const struct pyr_arrow *arrow, size_t *ret_count)

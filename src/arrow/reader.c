@@ -6,7 +6,7 @@
 #include "arrow/internal.h"
 
 struct pyr_arrow_reader {
-    const struct pyr_arrow *arrow;
+    struct pyr_arrow *arrow;
     struct arrow_scan scan;
     struct arrow_builder builder;
     bool is_at_end;
@@ -199,7 +199,7 @@ const struct pyr_batch *pyr_arrow_reader_gap(const struct pyr_arrow_reader *read
     return reader->scan.cursor.batch.gap != PYR_GAP_NONE ? &reader->scan.cursor.batch : nullptr;
 }
 
-enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
+enum pyr_err pyr_arrow_reader_open(struct pyr_arrow *arrow,
                                    struct pyr_arrow_reader **ret_reader,
                                    struct pyr_error *reterr)
 {
@@ -210,6 +210,7 @@ enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }
     reader->arrow = arrow;
+    arrow->reader_count++;
     enum pyr_err err = arrow_scan_open(&reader->scan, &arrow->source, reterr);
     if (err == PYR_OK) {
         err = arrow_builder_init(&reader->builder, arrow->source.io, &arrow->columns, reterr);
@@ -225,8 +226,10 @@ enum pyr_err pyr_arrow_reader_open(const struct pyr_arrow *arrow,
 void pyr_arrow_reader_close(struct pyr_arrow_reader *reader)
 {
     if (reader) {
+        struct pyr_arrow *arrow = reader->arrow;
         arrow_builder_free(&reader->builder);
         arrow_scan_close(&reader->scan);
-        io_free(reader->arrow->source.io, reader);
+        io_free(arrow->source.io, reader);
+        arrow->reader_count--;
     }
 }

@@ -34,8 +34,8 @@ static void unlock_loan(struct pyr_log *log)
 /* Return whether @log backs a table whose writes return while their batch is still open. */
 static bool lends_batches(const struct pyr_log *log)
 {
-    return log->allows_keyless && log->options.sync != PYR_SYNC_ALWAYS &&
-           !log->options.write_through && log->store->is_cached;
+    return log->is_table && log->options.sync != PYR_SYNC_ALWAYS && !log->options.write_through &&
+           log->store->is_cached;
 }
 
 /* End any loan of the open batch. The caller holds the store lock. */
@@ -300,12 +300,15 @@ static enum pyr_err check_records(const struct pyr_log *log,
                                   struct pyr_error *reterr)
 {
     TRY(store_check_fork(log->store, reterr));
+    if (log->options.for_repair) {
+        return log_check_writable(log, reterr);
+    }
     const struct public_record_limit limit = {
         .bytes_max = shard_batch_bytes_max(log->partition->shard),
         .reason = "the limit is 16 MiB, or the capacity of a WAL file (wal_file_bytes) if smaller"};
     size_t bytes = 0;
     TRY(public_record_check(request->records, request->count, &limit, &bytes, reterr));
-    bool needs_keys = log->options.is_compacted && !log->allows_keyless;
+    bool needs_keys = log->options.is_compacted && !log->is_table;
     for (size_t index = 0; needs_keys && index < request->count; index++) {
         if (!request->records[index].key) {
             return err_set(

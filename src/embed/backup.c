@@ -10,8 +10,8 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
-#include "embed/kv_catalog.h"
 #include "embed/log.h"
 #include "partition/log/partition.h"
 #include "record/validate.h"
@@ -34,7 +34,7 @@ static enum pyr_err claim_name(struct pyr_store *store,
     struct pyr_record record;
     bool is_own = false;
 
-    TRY(pyr_store_log(store, SOURCES_LOG, 0, nullptr, &sources, reterr));
+    TRY(pyr_store_open_log(store, SOURCES_LOG, 0, nullptr, &sources, reterr));
     enum pyr_err err = pyr_reader_open(sources, PYR_READ_FIRST, &reader, reterr);
     while (err == PYR_OK) {
         err = pyr_reader_next(reader, 0, &record, reterr);
@@ -54,7 +54,7 @@ static enum pyr_err claim_name(struct pyr_store *store,
         err = err_set(reterr, PYR_ERR_FOREIGN,
                       "the backup has a different log of that name; use a new directory");
     }
-    pyr_log_close(sources);
+    IGNORE_ERROR(log_close(sources, nullptr), "its appends are durable when they return");
     return err;
 }
 
@@ -135,6 +135,34 @@ static enum pyr_err copy_batches(struct pyr_log *log,
     return skip_to(copy, end, next, reterr);
 }
 
+/* Give @copy the definition of @log, so that it opens as the same kind. */
+static enum pyr_err copy_definition(struct pyr_log *log,
+                                    struct pyr_log *copy,
+                                    struct pyr_error *reterr)
+{
+    struct log_definition definition = {0};
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(&log->store->dir, log->partition->name, dir);
+    store_lock_catalog(log->store);
+    store_lock(log->store);
+    enum pyr_err err = partition_check(log->partition, reterr);
+    store_unlock(log->store);
+    if (err == PYR_OK) {
+        err = definition_load(&definition, log->store->io, dir, reterr);
+    }
+    store_unlock_catalog(log->store);
+    if (definition.kind == DEFINITION_NONE && log->is_table) {
+        definition.kind = DEFINITION_TABLE;
+    }
+    if (err == PYR_OK && definition.kind != DEFINITION_NONE) {
+        definition.file.count = 0; /* The copy does not have this file yet. */
+        err = definition_save(&definition, copy->store, copy->partition->name, reterr);
+    }
+    definition_free(&definition, log->store->io);
+    return err;
+}
+
 static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct pyr_error *reterr)
 {
     struct pyr_log_stats source;
@@ -144,6 +172,7 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
     pyr_log_stat(copy, &found);
     int64_t end = found.offset_end;
     TRY(claim_name(copy->store, log, end == 0, reterr));
+    TRY(copy_definition(log, copy, reterr));
     TRY(pyr_log_sync(log, reterr));
     pyr_log_stat(log, &source);
     int64_t first = source.offset_first;
@@ -154,7 +183,7 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && pyr_reader_position(reader).offset < source.offset_committed) {
         /* Compaction may remove a record because of one that is appended during the backup. */
-        if (log->options.is_compacted) {
+        if (log->options.is_compacted || log->is_table) {
             pyr_log_stat(log, &source);
         }
         err = copy_batches(log, reader, copy, &end, reterr);
@@ -169,21 +198,18 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
     return PYR_OK;
 }
 
-/* Open or create the copy of @log in @store. */
+/* Open or create the copy of @log in @store, without retention or compaction. */
 static enum pyr_err open_copy(const struct pyr_log *log,
                               struct pyr_store *store,
                               struct pyr_log **ret_copy,
                               struct pyr_error *reterr)
 {
-    struct pyr_log_options options;
-    char topic[LOG_NAME_BYTES_MAX];
-    const char *name = log->partition->name;
+    const struct pyr_log_options options = {.sync = PYR_SYNC_BATCH,
+                                            .segment_bytes = log->options.segment_bytes};
+    struct log_request request = {.partition = log->number};
 
-    pyr_log_options_init(&options);
-    options.sync = PYR_SYNC_BATCH;
-    options.segment_bytes = log->options.segment_bytes;
-    (void)snprintf(topic, sizeof topic, "%.*s", (int)(strrchr(name, '-') - name), name);
-    return pyr_store_log(store, topic, log->number, &options, ret_copy, reterr);
+    (void)snprintf(request.name, sizeof request.name, "%s", log->partition->name);
+    return log_attach(store, &request, &options, ret_copy, reterr);
 }
 
 static enum pyr_err open_and_copy(struct pyr_log *log,
@@ -195,13 +221,7 @@ static enum pyr_err open_and_copy(struct pyr_log *log,
     TRY(store_check_fork(log->store, reterr));
     TRY(pyr_store_open(path, nullptr, store, reterr));
     TRY(open_copy(log, *store, copy, reterr));
-    TRY(copy_log(log, *copy, reterr));
-
-    char from[PATH_BYTES_MAX];
-    char to[PATH_BYTES_MAX];
-    dir_path(&log->store->dir, log->partition->name, from);
-    dir_path(&(*store)->dir, log->partition->name, to);
-    return kv_definition_copy((*store)->io, from, to, reterr);
+    return copy_log(log, *copy, reterr);
 }
 
 enum pyr_err log_open_backup(const struct pyr_log *log,
@@ -209,19 +229,16 @@ enum pyr_err log_open_backup(const struct pyr_log *log,
                              struct pyr_log **ret_copy,
                              struct pyr_error *reterr)
 {
-    struct pyr_store_options options;
+    const struct pyr_store_options options = {.must_exist = true};
     struct pyr_store *store = nullptr;
     char sources[PATH_BYTES_MAX];
-    struct io_stat stat;
 
     /* Opening another store would change it. */
     (void)snprintf(sources, sizeof sources, "%s/" SOURCES_LOG "-0", path);
-    if (io_stat(log->store->io, sources, &stat) == ENOENT) {
+    if (access(sources, F_OK) != 0 && errno == ENOENT) {
         return err_set(reterr, PYR_ERR_FOREIGN, "'%s' is not a backup made by pyr_log_backup",
                        path);
     }
-    pyr_store_options_init(&options);
-    options.must_exist = true;
     TRY(pyr_store_open(path, &options, &store, reterr));
     enum pyr_err err = claim_name(store, log, false, reterr);
     if (err == PYR_ERR_FOREIGN) {
@@ -231,7 +248,7 @@ enum pyr_err log_open_backup(const struct pyr_log *log,
         err = open_copy(log, store, ret_copy, reterr);
     }
     if (err != PYR_OK) {
-        pyr_store_close(store);
+        IGNORE_ERROR(pyr_store_close(store, nullptr), "no log is open");
         return err;
     }
     (*ret_copy)->owns_store = true;
@@ -243,8 +260,8 @@ enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_er
     struct pyr_store *store = nullptr;
     struct pyr_log *copy = nullptr;
     enum pyr_err err = open_and_copy(log, path, &store, &copy, reterr);
-    pyr_log_close(copy);
-    pyr_store_close(store);
+    IGNORE_ERROR(log_close(copy, nullptr), "a complete copy has been synced");
+    IGNORE_ERROR(pyr_store_close(store, nullptr), "no log is open");
     if (err != PYR_OK) {
         err_wrap(reterr, "back up log '%s'", log->partition->name);
     }

@@ -19,6 +19,9 @@
 #define READ_BYTES_GROWTH  4
 #define READ_BYTES_DEFAULT ((size_t)(1 * MIB))
 
+/* Default threshold of the slow log. */
+#define SLOW_REQUEST_MS_DEFAULT 100
+
 /* How long closing a log waits for space on a full disk. */
 #define CLOSE_FULL_NS UINT64_C(1000000000)
 
@@ -53,6 +56,10 @@
 
 /* A table with less than this on disk is not worth compacting at rest. */
 #define KV_DISK_BYTES_IGNORED ((uint64_t)(4 * MIB))
+
+/* A watch that is at most this many changes behind keeps compaction from removing tombstones. The
+ * number is part of the public API. */
+#define KV_WATCH_LAG_MAX 1000000
 
 /* What the log stores for a small record besides its key and value, if it has a batch to itself. */
 #define KV_RECORD_OVERHEAD_BYTES_MAX 73

@@ -27,6 +27,7 @@
 #include <pyralog/kv.h>
 
 #include "client/table/served.h"
+#include "embed/kv_children.h"
 #include "embed/log.h"
 #include "io/fork_guard.h"
 #include "io/mutex.h"
@@ -59,7 +60,7 @@ struct kv_disk {
 struct pyr_kv {
     struct served_table *served; /* NULL for an embedded table. */
     bool is_view;                /* A read-only copy of a table, which never changes. */
-    const struct pyr_kv *base;   /* For a historical view, its table; otherwise NULL. */
+    struct pyr_kv *base;         /* For a historical view, its table; otherwise NULL. */
     struct io *io;               /* Only for a view, which owns it unless it has a `base`. */
     const uint8_t *fork_mark;    /* Only for a view without a `base`; see io/fork_guard.h. */
     struct pyr_log *log;         /* NULL for a served table, its views, and read-only tables. */
@@ -88,6 +89,12 @@ struct pyr_kv {
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
     struct kv_disk disk;
     atomic_bool is_closing; /* Asks the background thread to stop. */
+    struct list watches;    /* Those of its views too. Guarded by `lock`. */
+
+    /* Set until the first write if `definition` is provisional. Changed under `lock`. */
+    atomic_bool is_provisional;
+    struct log_definition definition;
+    _Atomic uint32_t child_counts[KV_CHILD_KINDS];
 };
 
 /* The batches that a reader has last read from a segment, which may have its next values too. */
@@ -147,15 +154,21 @@ enum pyr_err kv_check_partition(const struct pyr_kv *kv,
                                 uint32_t partition,
                                 struct pyr_error *reterr);
 
-/** Return PYR_ERR_INVALID, and recommend the function @instead, if @kv has several partitions. */
-enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
-                                    const char *instead,
-                                    struct pyr_error *reterr);
+/** Before the first write to a provisional table, save its definition and start compaction. The
+ * caller holds no lock. */
+enum pyr_err kv_confirm_definition(struct pyr_kv *kv, struct pyr_error *reterr);
+
+/** Return @err, but PYR_ERR_TABLE_FULL in place of PYR_ERR_NO_MEMORY if the table's limit was the
+ * reason. That is so if io_failed_allocations() is still @failures. */
+enum pyr_err kv_explain_no_memory(struct io *io,
+                                  uint64_t failures,
+                                  enum pyr_err err,
+                                  struct pyr_error *reterr);
 
 /** Create a view that has no engine yet. Without a @base, it takes over @io if the call succeeds.
  * The caller must close it with pyr_kv_close. */
 enum pyr_err kv_view_create(struct io *io,
-                            const struct pyr_kv *base,
+                            struct pyr_kv *base,
                             struct pyr_kv **ret_view,
                             struct pyr_error *reterr);
 
@@ -244,6 +257,10 @@ void kv_disk_on_write(struct pyr_kv *kv);
 /** Stop the background work, then compact the log if it is oversized, and write a snapshot if that
  * is due. No other call may be in progress. */
 void kv_disk_on_close(struct pyr_kv *kv);
+
+/** Let compaction remove the tombstones below @offset, except those that a watch still needs. The
+ * caller holds neither the table lock nor the store lock. */
+void kv_purge_tombstones(struct pyr_kv *kv, int64_t offset);
 
 /** Return the client's part of @watch, or NULL if its table is embedded. */
 struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch);

@@ -16,6 +16,7 @@
 #include "base/reserved.h"
 #include "client/consumer/fetcher.h"
 #include "embed/kv.h"
+#include "io/memory.h"
 #include "kv/pending.h"
 #include "kv/replay.h"
 
@@ -256,7 +257,7 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
 }
 
 enum pyr_err kv_view_create(struct io *io,
-                            const struct pyr_kv *base,
+                            struct pyr_kv *base,
                             struct pyr_kv **ret_view,
                             struct pyr_error *reterr)
 {
@@ -273,6 +274,7 @@ enum pyr_err kv_view_create(struct io *io,
     view->is_view = true;
     view->io = io;
     view->base = base;
+    kv_add_child(base, KV_CHILD_VIEW);
     view->log = base ? base->log : nullptr;
     io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&view->snapshot_lock, nullptr);
@@ -285,12 +287,14 @@ enum pyr_err kv_view_init_engine(struct pyr_kv *view,
                                  struct log_id log,
                                  struct pyr_error *reterr)
 {
-    const struct kv_table_options table_options = {.io = view->io,
-                                                   .seed = io_random_seed(view->io),
-                                                   .bytes_max = options->memory_max_size,
-                                                   .is_ordered = options->is_ordered,
-                                                   .is_loading = true,
-                                                   .log = log};
+    uint64_t bytes_max = options->memory_bytes_max;
+    const struct kv_table_options table_options = {
+        .io = view->io,
+        .seed = io_random_seed(view->io),
+        .bytes_max = bytes_max > 0 ? bytes_max : KV_TABLE_BYTES_DEFAULT,
+        .is_ordered = options->is_ordered,
+        .is_loading = true,
+        .log = log};
     enum pyr_err err = kv_engine_init(&view->engine, &table_options, options->indexes,
                                       options->index_count, reterr);
     view->table = view->engine.table;
@@ -298,29 +302,18 @@ enum pyr_err kv_view_init_engine(struct pyr_kv *view,
 }
 
 enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
+                               uint32_t partition,
                                int64_t version,
                                const struct pyr_kv_options *options,
                                struct pyr_kv **ret_view,
                                struct pyr_error *reterr)
-{
-    TRY(kv_check_one_partition(kv, "pyr_kv_partition_open_as_of", reterr));
-    return pyr_kv_partition_open_as_of(kv, 0, version, options, ret_view, reterr);
-}
-
-enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
-                                         uint32_t partition,
-                                         int64_t version,
-                                         const struct pyr_kv_options *options,
-                                         struct pyr_kv **ret_view,
-                                         struct pyr_error *reterr)
 {
     TRY(kv_check_partition(kv, partition, reterr));
     if (kv->is_view) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "cannot open a historical view of another view; pass the table itself");
     }
-    struct pyr_kv_options defaults;
-    pyr_kv_options_init(&defaults);
+    const struct pyr_kv_options defaults = {0};
     const struct pyr_kv_options *effective = options ? options : &defaults;
     TRY(RESERVED_CHECK(effective, reterr));
     version = kv->served ? served_snapshot_decode(version).end : version;
@@ -332,6 +325,7 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     if (!kv->served) {
         log = kv->engine.log;
     }
+    uint64_t failures = io_failed_allocations(view->io);
     enum pyr_err err = kv_view_init_engine(view, effective, log, reterr);
     if (err == PYR_OK) {
         err = view_fill(view, &replay, reterr);
@@ -340,7 +334,8 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
         err = kv_engine_end_load(&view->engine, reterr);
     }
     if (err != PYR_OK) {
-        pyr_kv_close(view);
+        err = kv_explain_no_memory(view->io, failures, err, reterr);
+        IGNORE_ERROR(pyr_kv_close(view, nullptr), "a view has no writes");
         return err;
     }
     kv_engine_publish(&view->engine, version);

@@ -29,8 +29,9 @@ static bool fill_chunk(struct chunk *chunk, struct pyr_kv_reader *reader)
         }
         ASSERT(entry.key_bytes <= KV_KEY_BYTES_MAX);
         memcpy(chunk->keys + bytes, entry.key, entry.key_bytes);
-        chunk->deletions[chunk->count++] =
-            (struct pyr_kv_change){.key = chunk->keys + bytes, .key_bytes = entry.key_bytes};
+        chunk->deletions[chunk->count++] = (struct pyr_kv_change){.key = chunk->keys + bytes,
+                                                                  .key_bytes = entry.key_bytes,
+                                                                  .kind = PYR_KV_DELETE};
     }
     return true;
 }
@@ -70,7 +71,7 @@ static enum pyr_err write_deletions(struct pyr_kv *kv,
         if (err == PYR_OK) {
             *deleted += (uint64_t)(receipt.offset_end - receipt.offset);
             done += part;
-        } else if ((err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) && part > 1) {
+        } else if ((err == PYR_ERR_TABLE_FULL || err == PYR_ERR_TOO_LARGE) && part > 1) {
             part /= 2;
         } else {
             return err;

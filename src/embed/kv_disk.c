@@ -243,7 +243,7 @@ static void join_disk_thread(struct pyr_kv *kv)
 
 static void start_thread_if_due(struct pyr_kv *kv)
 {
-    if (kv->disk.is_running || kv->disk.is_closed) {
+    if (kv->disk.is_running || kv->disk.is_closed || kv->is_provisional) {
         return;
     }
     bool has_grown = kv->disk.log_bytes - kv->disk.measured_bytes >= KV_DISK_BYTES_IGNORED;
@@ -299,6 +299,9 @@ void kv_disk_on_close(struct pyr_kv *kv)
     join_disk_thread(kv);
     (void)pthread_cond_destroy(&kv->disk.wake);
     atomic_store_explicit(&kv->is_closing, false, memory_order_relaxed);
+    if (kv->is_provisional) {
+        return;
+    }
     shrink_if_oversized(kv);
 
     kv_lock(kv);

@@ -6,17 +6,7 @@
 
 #include "base/reserved.h"
 #include "embed/kv.h"
-#include "embed/kv_catalog.h"
-
-void pyr_kv_options_init(struct pyr_kv_options *options)
-{
-    *options = (struct pyr_kv_options){
-        .sync = PYR_SYNC_ALWAYS,
-        .sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT,
-        .memory_max_size = KV_TABLE_BYTES_DEFAULT,
-        .segment_bytes = SEGMENT_BYTES_DEFAULT,
-    };
-}
+#include "io/memory.h"
 
 /* Apply the log's records to the key-value table. Start at @offset_end, the end of the records that
  * the table already covers (EMB-7). @is_bulk selects kv_bulk_load. */
@@ -65,7 +55,7 @@ static struct kv_table_options table_options_of(const struct pyr_kv *kv,
     return (struct kv_table_options){
         .io = store->io,
         .seed = io_random_seed(store->io),
-        .bytes_max = effective->memory_max_size,
+        .bytes_max = effective->memory_bytes_max,
         .is_ordered = effective->is_ordered,
         .kind = table_kind_of(effective),
         .is_loading = true,
@@ -114,69 +104,128 @@ static enum pyr_err load_newest_keys(struct pyr_kv *kv,
     kv->snapshot_version = 0;
     kv->snapshot_bytes = 0;
 
-    enum pyr_err err = PYR_ERR_NO_MEMORY;
-    while (err == PYR_ERR_NO_MEMORY && kv->offset_start < stat.offset_committed) {
+    struct io *io = kv->log->store->io;
+    enum pyr_err err = PYR_ERR_TABLE_FULL;
+    while (err == PYR_ERR_TABLE_FULL && kv->offset_start < stat.offset_committed) {
+        uint64_t failures = io_failed_allocations(io);
         kv_engine_deinit(&kv->engine);
         kv->bytes_since_snapshot = 0;
         kv->offset_start += (stat.offset_committed - kv->offset_start + 3) / 4;
-        err = load_from_log(kv, effective, reterr);
+        err = kv_explain_no_memory(io, failures, load_from_log(kv, effective, reterr), reterr);
     }
     TRY(err);
     return pyr_log_delete_before(kv->log, kv->offset_start, reterr);
 }
 
-/* Load the table with the indexes that @given lists, or else with those that it had. */
-static enum pyr_err load_defined_table(struct pyr_kv *kv,
-                                       const struct pyr_kv_options *given,
-                                       struct pyr_error *reterr)
+enum pyr_err kv_explain_no_memory(struct io *io,
+                                  uint64_t failures,
+                                  enum pyr_err err,
+                                  struct pyr_error *reterr)
 {
-    struct io *io = kv->log->store->io;
-    struct pyr_kv_options options = *given;
-    struct kv_definition definition = {0};
-    char dir[PATH_BYTES_MAX];
-
-    dir_path(&kv->log->store->dir, kv->log->partition->name, dir);
-    if (options.is_cache) {
-        TRY(kv_definition_check_cache(io, dir, reterr));
-    }
-    enum pyr_err err = kv_definition_apply(&definition, io, dir, &options, reterr);
-    if (err == PYR_OK) {
-        err = load_table(kv, &options, reterr);
-    }
-    if (err == PYR_ERR_NO_MEMORY && options.is_cache) {
-        err = load_newest_keys(kv, &options, reterr);
-    }
-    kv_definition_free(&definition, io);
-    TRY(err);
-
-    /* A table must open on a full disk. A later open then saves its definition. */
-    err = kv_definition_save(io, dir, kv->engine.definitions, kv->engine.index_count,
-                             options.is_cache, reterr);
-    return err == PYR_ERR_DISK_FULL ? PYR_OK : err;
+    bool is_limit = err == PYR_ERR_NO_MEMORY && io_failed_allocations(io) == failures;
+    return is_limit ? err_recode(reterr, PYR_ERR_TABLE_FULL) : err;
 }
 
-static enum pyr_err open_log(struct pyr_store *store,
-                             const char *name,
-                             const struct pyr_kv_options *options,
-                             struct pyr_log **ret_log,
+/* Load the table, and then save its definition, which has thus proved to be valid. */
+static enum pyr_err load_defined_table(struct pyr_kv *kv,
+                                       const struct log_request *request,
+                                       const struct pyr_kv_options *effective,
+                                       struct pyr_error *reterr)
+{
+    struct pyr_store *store = kv->log->store;
+    uint64_t failures = io_failed_allocations(store->io);
+
+    enum pyr_err err =
+        kv_explain_no_memory(store->io, failures, load_table(kv, effective, reterr), reterr);
+    if (err == PYR_ERR_TABLE_FULL && effective->is_cache && !kv->definition.is_provisional) {
+        err = load_newest_keys(kv, effective, reterr);
+    }
+    TRY(err);
+    kv->definition.indexes = kv->engine.definitions; /* The caller's do not last. */
+    kv->is_provisional = kv->definition.is_provisional;
+    return kv->is_provisional ? PYR_OK
+                              : log_save_definition(store, request, &kv->definition, reterr);
+}
+
+enum pyr_err kv_confirm_definition(struct pyr_kv *kv, struct pyr_error *reterr)
+{
+    struct pyr_store *store = kv->log->store;
+    struct partition *partition = kv->log->partition;
+    enum pyr_err err = PYR_OK;
+
+    kv_lock(kv);
+    kv->definition.is_provisional = false;
+    if (kv->is_provisional) {
+        err = definition_save(&kv->definition, store, partition->name, reterr);
+    }
+    if (kv->is_provisional && err == PYR_OK) {
+        store_lock(store);
+        struct partition_options options = partition->options;
+        options.is_compacted = true;
+        partition_update_options(partition, &options);
+        store_unlock(store);
+        kv->is_provisional = false;
+    }
+    kv_unlock(kv);
+    return err;
+}
+
+/* Fill in @options from @definition and the defaults, and check that they fit together. */
+static enum pyr_err complete_options(struct pyr_kv_options *options,
+                                     const struct log_definition *definition,
+                                     struct pyr_error *reterr)
+{
+    options->is_cache = definition->options[STORED_IS_CACHE] != 0;
+    options->cache_hit_percent = (uint8_t)definition->options[STORED_CACHE_HIT_PERCENT];
+    options->indexes = definition->indexes;
+    options->index_count = definition->index_count;
+    if (options->is_cache) {
+        options->memory_bytes_max = definition->options[STORED_MEMORY_BYTES];
+    } else if (options->memory_bytes_max == 0) {
+        options->memory_bytes_max = KV_TABLE_BYTES_DEFAULT;
+    }
+
+    if (options->is_cache && (options->index_count > 0 || options->is_larger_than_memory)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "a cache cannot have secondary indexes or be larger than memory");
+    }
+    if (options->cache_hit_percent > (options->is_cache ? 100 : 0)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cache_hit_percent requires is_cache, and must be at most 100");
+    }
+    return PYR_OK;
+}
+
+/* Complete @request and @options, and open the log of @kv. The caller holds the catalog lock. */
+static enum pyr_err open_log(struct pyr_kv *kv,
+                             struct pyr_store *store,
+                             struct log_request *request,
+                             struct pyr_kv_options *options,
                              struct pyr_error *reterr)
 {
-    struct pyr_log_options log_options;
-    pyr_log_options_init(&log_options);
-    log_options.sync = options->sync;
-    log_options.sync_interval_ms = options->sync_interval_ms;
-    log_options.write_through = options->write_through != 0;
-    log_options.segment_bytes = options->segment_bytes;
-    log_options.compression = options->compression;
-    log_options.is_compacted = true;
-    /* kv_disk.c decides when a table's tombstones are purged. Their age does not matter. */
-    log_options.compaction.delete_retention_ms = PYR_FOREVER;
-    TRY(pyr_store_log(store, name, 0, &log_options, ret_log, reterr));
-    store_lock((*ret_log)->store);
-    (*ret_log)->partition->cached.is_rarely_read = !options->is_larger_than_memory;
-    store_unlock((*ret_log)->store);
-    (*ret_log)->allows_keyless = true;
-    (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
+    struct pyr_log_options log_options = {.sync = options->sync,
+                                          .sync_interval_ms = options->sync_interval_ms,
+                                          .compression = options->compression,
+                                          .write_through = options->write_through,
+                                          .must_exist = options->must_exist,
+                                          .replace_options = options->replace_options,
+                                          .segment_bytes = options->segment_bytes};
+    TRY(log_options_check(store, &log_options, reterr));
+    definition_request_options(request, &log_options);
+    request->options[STORED_IS_CACHE] = options->is_cache;
+    request->options[STORED_CACHE_HIT_PERCENT] = options->cache_hit_percent;
+    request->options[STORED_MEMORY_BYTES] = options->memory_bytes_max;
+    request->indexes = options->indexes;
+    request->index_count = options->index_count;
+
+    TRY(definition_resolve(&kv->definition, store, request, reterr));
+    TRY(complete_options(options, &kv->definition, reterr));
+    definition_apply(&kv->definition, &log_options);
+    TRY(log_attach(store, request, &log_options, &kv->log, reterr));
+    store_lock(store);
+    kv->log->partition->cached.is_rarely_read = !options->is_larger_than_memory;
+    store_unlock(store);
+    kv->log->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
     return PYR_OK;
 }
 
@@ -186,46 +235,40 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
                          struct pyr_kv **ret_kv,
                          struct pyr_error *reterr)
 {
+    struct pyr_kv_options effective = options ? *options : (struct pyr_kv_options){0};
+    struct log_request request = {.kind = DEFINITION_TABLE};
+
     if (!name || !ret_kv) {
         return err_set(reterr, PYR_ERR_INVALID, "name and ret_kv must not be NULL");
     }
-    struct pyr_kv_options defaults;
-    pyr_kv_options_init(&defaults);
-    const struct pyr_kv_options *effective = options ? options : &defaults;
-    TRY(RESERVED_CHECK(effective, reterr));
-    if (effective->is_cache && (effective->index_count > 0 || effective->is_larger_than_memory)) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "table '%s': a cache cannot have secondary indexes or be larger than memory",
-                       name);
-    }
-    if (effective->cache_hit_percent > (effective->is_cache ? 100 : 0)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "table '%s': cache_hit_percent requires is_cache, and must be at most 100",
-                       name);
-    }
+    TRY(store_check_fork(store, reterr));
+    TRY(RESERVED_CHECK(&effective, reterr));
+    TRY(log_format_name(name, 0, request.name, reterr));
     struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, alignof(struct pyr_kv));
     if (!kv) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening table '%s'", name);
     }
-    enum pyr_err err = open_log(store, name, effective, &kv->log, reterr);
+    store_lock_catalog(store);
+    enum pyr_err err = open_log(kv, store, &request, &effective, reterr);
+    store_unlock_catalog(store);
     if (err != PYR_OK) {
         goto fail_close;
     }
-    kv->is_cache = effective->is_cache;
-    kv->is_larger_than_memory = effective->is_larger_than_memory;
-    kv->memory_max = effective->memory_max_size;
-    err = load_defined_table(kv, effective, reterr);
+    kv->is_cache = effective.is_cache;
+    kv->is_larger_than_memory = effective.is_larger_than_memory;
+    kv->memory_max = effective.memory_bytes_max;
+    err = load_defined_table(kv, &request, &effective, reterr);
     if (err != PYR_OK) {
         goto fail_close;
     }
     kv->table = kv->engine.table;
-    if (effective->memory_warm_bytes > 0) {
-        kv_table_prefault(kv->table, effective->memory_warm_bytes);
+    if (effective.memory_warm_bytes > 0) {
+        kv_table_prefault(kv->table, effective.memory_warm_bytes);
     }
-    if (effective->cache_hit_percent > 0) {
-        kv_table_set_hit_target(kv->table, effective->cache_hit_percent);
+    if (effective.cache_hit_percent > 0) {
+        kv_table_set_hit_target(kv->table, effective.cache_hit_percent);
     }
-    kv->waits_for_disk = effective->sync == PYR_SYNC_ALWAYS || !store->is_cached;
+    kv->waits_for_disk = effective.sync == PYR_SYNC_ALWAYS || !store->is_cached;
     kv->opened_at = kv->offset_end;
     io_mutex_init(&kv->lock, kv->log->store->io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&kv->snapshot_lock, nullptr);
@@ -235,7 +278,8 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
 
 fail_close:
     kv_engine_deinit(&kv->engine);
-    pyr_log_close(kv->log);
+    IGNORE_ERROR(log_close(kv->log, nullptr), "nothing was written");
+    definition_free(&kv->definition, store->io);
     io_free(store->io, kv);
     err_wrap(reterr, "open table '%s'", name);
     return err;
@@ -262,32 +306,74 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
     return PYR_OK;
 }
 
-void pyr_kv_close(struct pyr_kv *kv)
+void kv_add_child(struct pyr_kv *kv, enum kv_child child)
 {
-    if (!kv || kv_check_fork(kv, nullptr) != PYR_OK) {
-        return; /* A forked child must not touch its parent's table. */
+    if (kv) {
+        kv->child_counts[child]++;
     }
+}
+
+void kv_remove_child(struct pyr_kv *kv, enum kv_child child)
+{
+    if (kv) {
+        uint32_t count = kv->child_counts[child]--;
+        ASSERT(count > 0);
+    }
+}
+
+static enum pyr_err check_no_children(const struct pyr_kv *kv, struct pyr_error *reterr)
+{
+    static const char *const names[] = {[KV_CHILD_READER] = "readers or transactions",
+                                        [KV_CHILD_WATCH] = "watches",
+                                        [KV_CHILD_VIEW] = "views",
+                                        [KV_CHILD_QUERY] = "SQL sessions or Arrow sources",
+                                        [KV_CHILD_KINDS] = "readers of its log"};
+    uint32_t log_readers = kv->log && !kv->is_view ? kv->log->reader_count : 0;
+
+    for (size_t kind = 0; kind < COUNT_OF(names); kind++) {
+        uint32_t count = kind < KV_CHILD_KINDS ? kv->child_counts[kind] : log_readers;
+        if (count > 0) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "cannot close the table while it has open %s (%" PRIu32
+                           "); close them first",
+                           names[kind], count);
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err pyr_kv_close(struct pyr_kv *kv, struct pyr_error *reterr)
+{
+    if (!kv) {
+        return PYR_OK;
+    }
+    TRY(kv_check_fork(kv, reterr)); /* A child must not touch its parent's table. */
+    TRY(check_no_children(kv, reterr));
     struct io *io = kv_io(kv);
     if (kv->served) {
-        served_close(kv->served);
+        struct served_table *served = kv->served;
         io_free(io, kv);
-        return;
+        served_close(served);
+        return PYR_OK;
     }
-    if (!kv->is_view) {
+
+    struct pyr_kv *base = kv->base;
+    struct pyr_log *log = kv->is_view ? nullptr : kv->log;
+    bool owns_io = kv->is_view && !base;
+    if (log) {
         kv_disk_on_close(kv);
     }
     kv_engine_deinit(&kv->engine);
-    if (!kv->is_view) {
-        pyr_log_close(kv->log);
-    }
+    definition_free(&kv->definition, io);
     io_mutex_deinit(&kv->lock);
     (void)pthread_mutex_destroy(&kv->snapshot_lock);
     fork_guard_free(kv->fork_mark);
-    bool owns_io = kv->is_view && !kv->base;
     io_free(io, kv);
     if (owns_io) {
         io_destroy(io);
     }
+    kv_remove_child(base, KV_CHILD_VIEW);
+    return log_close(log, reterr);
 }
 
 struct pyr_log *pyr_kv_log(struct pyr_kv *kv)
@@ -326,28 +412,11 @@ enum pyr_err kv_check_partition(const struct pyr_kv *kv,
     return kv_check_fork(kv, reterr);
 }
 
-enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
-                                    const char *instead,
-                                    struct pyr_error *reterr)
+static enum pyr_err stat_served(struct pyr_kv *kv,
+                                uint32_t partition,
+                                struct pyr_kv_stats *ret_stat,
+                                struct pyr_error *reterr)
 {
-    if (kv_partition_count(kv) == 1) {
-        return PYR_OK;
-    }
-    return err_set(reterr, PYR_ERR_INVALID,
-                   "each of the table's %" PRIu32 " partitions has its own versions; call %s",
-                   kv_partition_count(kv), instead);
-}
-
-enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
-                                   uint32_t partition,
-                                   struct pyr_kv_stats *ret_stat,
-                                   struct pyr_error *reterr)
-{
-    TRY(kv_check_partition(kv, partition, reterr));
-    if (!kv->served) {
-        pyr_kv_stat(kv, ret_stat);
-        return PYR_OK;
-    }
     struct wire_table_stat_response stat;
     TRY(served_stat(kv->served, partition, kv->served->level, &stat, reterr));
     *ret_stat = (struct pyr_kv_stats){.keys = stat.keys,
@@ -366,11 +435,14 @@ enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
     return PYR_OK;
 }
 
-void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stats *ret_stat)
+enum pyr_err pyr_kv_stat(struct pyr_kv *kv,
+                         uint32_t partition,
+                         struct pyr_kv_stats *ret_stat,
+                         struct pyr_error *reterr)
 {
+    TRY(kv_check_partition(kv, partition, reterr));
     if (kv->served) {
-        *ret_stat = (struct pyr_kv_stats){0};
-        return;
+        return stat_served(kv, partition, ret_stat, reterr);
     }
     struct kv_table_stat stat;
     kv_lock(kv);
@@ -395,4 +467,5 @@ void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stats *ret_stat)
         .values_admitted = stat.values_admitted,
     };
     kv_unlock(kv);
+    return PYR_OK;
 }

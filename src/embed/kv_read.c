@@ -49,6 +49,7 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
         io_free(io, reader);
         return err;
     }
+    kv_add_child(kv, KV_CHILD_READER);
     *ret_reader = reader;
     return PYR_OK;
 }
@@ -73,15 +74,15 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
     struct pyr_kv *kv = reader->kv;
     if (reader->served) {
         served_reader_close(reader->served);
-        io_free(kv_io(kv), reader);
-        return;
+    } else {
+        kv_reader_end_scan(reader);
+        kv_table_remove_reader(kv->table, reader->slot);
+        kv_table_remove_reader(kv->table, reader->scan_slot);
+        kv_loaded_free(kv, &reader->loaded);
+        log_reader_deinit(&reader->source.segments);
     }
-    kv_reader_end_scan(reader);
-    kv_table_remove_reader(kv->table, reader->slot);
-    kv_table_remove_reader(kv->table, reader->scan_slot);
-    kv_loaded_free(kv, &reader->loaded);
-    log_reader_deinit(&reader->source.segments);
     io_free(kv_io(kv), reader);
+    kv_remove_child(kv, KV_CHILD_READER);
 }
 
 void pyr_kv_reader_set_options(struct pyr_kv_reader *reader,

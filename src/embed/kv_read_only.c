@@ -7,7 +7,6 @@
  */
 #include "base/reserved.h"
 #include "embed/kv.h"
-#include "embed/kv_catalog.h"
 #include "partition/offline/live_log.h"
 
 static enum pyr_err replay_live_log(struct pyr_kv *view,
@@ -27,6 +26,24 @@ static enum pyr_err replay_live_log(struct pyr_kv *view,
     return kv_engine_end_load(&view->engine, reterr);
 }
 
+/* Check that the log in @dir is a table, and give @options its indexes if they have none. */
+static enum pyr_err apply_definition(struct pyr_kv *view,
+                                     const char *dir,
+                                     const char *name,
+                                     struct pyr_kv_options *options,
+                                     struct pyr_error *reterr)
+{
+    struct log_definition *definition = &view->definition;
+
+    TRY(definition_load(definition, view->io, dir, reterr));
+    TRY(definition_check_kind(definition, DEFINITION_TABLE, name, reterr));
+    if (options->index_count == 0 && !options->replace_options) {
+        options->indexes = definition->indexes;
+        options->index_count = definition->index_count;
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err load_view(struct pyr_kv *view,
                               const char *path,
                               const char *name,
@@ -35,13 +52,12 @@ static enum pyr_err load_view(struct pyr_kv *view,
 {
     char log_name[LOG_NAME_BYTES_MAX];
     struct live_log live = {0};
-    struct kv_definition definition = {0};
 
     TRY(log_format_name(name, 0, log_name, reterr));
     TRY(dir_check_embedded(view->io, path, reterr));
     enum pyr_err err = live_log_open(&live, view->io, path, log_name, reterr);
     if (err == PYR_OK) {
-        err = kv_definition_apply(&definition, view->io, live.dir, options, reterr);
+        err = apply_definition(view, live.dir, log_name, options, reterr);
     }
     if (err == PYR_OK) {
         err = kv_view_init_engine(view, options, live.log->id, reterr);
@@ -49,7 +65,6 @@ static enum pyr_err load_view(struct pyr_kv *view,
     if (err == PYR_OK) {
         err = replay_live_log(view, &live, reterr);
     }
-    kv_definition_free(&definition, view->io);
     live_log_close(&live);
     return err;
 }
@@ -60,18 +75,14 @@ enum pyr_err pyr_kv_open_read_only(const char *path,
                                    struct pyr_kv **ret_view,
                                    struct pyr_error *reterr)
 {
-    struct pyr_kv_options effective;
+    struct pyr_kv_options effective = options ? *options : (struct pyr_kv_options){0};
     struct pyr_kv *view = nullptr;
     struct io *io = nullptr;
 
     if (!path || !name || !ret_view) {
         return err_set(reterr, PYR_ERR_INVALID, "path, name and ret_view must not be NULL");
     }
-    pyr_kv_options_init(&effective);
-    if (options) {
-        TRY(RESERVED_CHECK(options, reterr));
-        effective = *options;
-    }
+    TRY(RESERVED_CHECK(&effective, reterr));
 
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, reterr));
     enum pyr_err err = kv_view_create(io, nullptr, &view, reterr);
@@ -79,9 +90,9 @@ enum pyr_err pyr_kv_open_read_only(const char *path,
         io_destroy(io);
         return err;
     }
-    err = load_view(view, path, name, &effective, reterr);
+    err = kv_explain_no_memory(io, 0, load_view(view, path, name, &effective, reterr), reterr);
     if (err != PYR_OK) {
-        pyr_kv_close(view);
+        IGNORE_ERROR(pyr_kv_close(view, nullptr), "a view has no writes");
         err_wrap(reterr, "read table '%s' of store '%s'", name, path);
         return err;
     }

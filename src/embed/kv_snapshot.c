@@ -41,7 +41,7 @@ static enum pyr_err read_last_batch_id(struct pyr_log *log,
     struct pyr_reader *reader = nullptr;
     const void *data = nullptr;
     size_t bytes = 0;
-    TRY(pyr_reader_open(log, position->offset_end - 1, &reader, reterr));
+    TRY(log_open_own_reader(log, position->offset_end - 1, &reader, reterr));
     enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
     struct batch_iter iter = {.rest = {data, bytes}};
     bool is_found =
@@ -173,9 +173,7 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
     kv->snapshot_version = writer->offset;
     kv->snapshot_bytes = (uint64_t)writer->bytes;
     kv_unlock(kv);
-    store_lock(kv->log->store);
-    partition_purge_below(kv->log->partition, writer->offset);
-    store_unlock(kv->log->store);
+    kv_purge_tombstones(kv, writer->offset);
     return PYR_OK;
 }
 
@@ -244,8 +242,9 @@ void kv_remove_snapshot(struct pyr_kv *kv)
 
     store_lock(kv->log->store);
     log_flush_for_readers(kv->log);
-    partition_purge_below(kv->log->partition, MIN(offset, kv->log->partition->offset_committed));
+    offset = MIN(offset, kv->log->partition->offset_committed);
     store_unlock(kv->log->store);
+    kv_purge_tombstones(kv, offset);
     error = pthread_mutex_unlock(&kv->snapshot_lock);
     ASSERT(error == 0);
 }

@@ -128,7 +128,7 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
         return;
     }
     struct io *io = kv_io(txn->kv);
-    pyr_kv_reader_close(txn->reader);
+    struct pyr_kv_reader *reader = txn->reader;
     kv_map_clear(&txn->lookups);
     struct kv_view view;
     bool is_found = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
@@ -139,6 +139,7 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
     free_list(io, txn->events);
     free_list(io, txn->kept);
     io_free(io, txn);
+    pyr_kv_reader_close(reader); /* It keeps the table open until now. */
 }
 
 /* Fill @writes with the buffered puts and deletes of @txn in key order, followed by its events
@@ -153,8 +154,9 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_change *w
         writes[count++] = (struct pyr_kv_change){
             .key = view.key.data,
             .key_bytes = view.key.count,
-            .value = buffered->is_deletion ? nullptr : buffered->value,
+            .value = buffered->value,
             .value_bytes = buffered->bytes,
+            .kind = buffered->is_deletion ? PYR_KV_DELETE : PYR_KV_PUT,
             .ttl_ms = buffered->ttl_ms,
         };
     }
@@ -162,7 +164,7 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_change *w
     for (const struct kv_txn_write *event = txn->events; event; event = event->next) {
         writes[count++] = (struct pyr_kv_change){.value = event->value,
                                                  .value_bytes = event->bytes,
-                                                 .is_event = true};
+                                                 .kind = PYR_KV_EVENT};
     }
 }
 
@@ -312,13 +314,23 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
     return pyr_kv_txn_get_ttl(txn, key, key_bytes, ret_entry, nullptr);
 }
 
+/* Like copy_value, for a value of the application. */
+static struct kv_txn_write *accept_value(struct pyr_kv_txn *txn, struct bytes value)
+{
+    if (!value.data && value.count > 0) {
+        err_fill(kv_txn_reterr(txn), PYR_ERR_INVALID, "a value is NULL, but its length is not 0");
+        return nullptr;
+    }
+    return copy_value(txn, value);
+}
+
 static void buffer_write(struct pyr_kv_txn *txn,
                          struct bytes key,
                          struct bytes value,
                          bool is_deletion,
                          int64_t ttl_ms)
 {
-    struct kv_txn_write *buffered = copy_value(txn, value);
+    struct kv_txn_write *buffered = accept_value(txn, value);
     if (!buffered) {
         return;
     }
@@ -337,7 +349,7 @@ static void buffer_write(struct pyr_kv_txn *txn,
 
 void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t value_bytes)
 {
-    struct kv_txn_write *event = copy_value(txn, (struct bytes){value, value_bytes});
+    struct kv_txn_write *event = accept_value(txn, (struct bytes){value, value_bytes});
     if (!event) {
         return;
     }

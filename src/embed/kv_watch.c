@@ -9,10 +9,12 @@
  * Expired keys are normally deleted by writes. So that an idle table reports them too, a watcher
  * deletes them while it waits.
  *
- * The underlying log reader reports an error if records were removed before the watcher read them.
+ * Compaction may reduce the changes that a watcher has yet to read to the latest one of each key,
+ * but it keeps their tombstones, up to a limit. Beyond it, the log reader reports an error.
  */
 #include <inttypes.h>
 
+#include "base/reserved.h"
 #include "base/time_units.h"
 #include "embed/kv.h"
 #include "kv/skiplist.h"
@@ -30,6 +32,9 @@ struct pyr_kv_watch {
      * lock guards both. */
     struct notifier notifier;
     struct waiter waiter;
+    /* For an embedded table: its place among the table's watches, and the next offset to read. */
+    struct list_node link;
+    _Atomic int64_t offset_needed;
     int64_t positions[]; /* The next version of each partition. */
 };
 
@@ -44,6 +49,50 @@ static struct bytes copy_key(const struct pyr_kv_key *key, uint8_t **at)
     return copy;
 }
 
+/* Return the table whose log @watch reads, which may be the base of a view. */
+static struct pyr_kv *table_of(const struct pyr_kv_watch *watch)
+{
+    return watch->kv->base ? watch->kv->base : watch->kv;
+}
+
+/* Start reading the log of an embedded table at @version. */
+static enum pyr_err open_embedded(struct pyr_kv_watch *watch,
+                                  int64_t version,
+                                  struct pyr_error *reterr)
+{
+    struct pyr_kv *table = table_of(watch);
+
+    TRY(log_open_own_reader(table->log, version, &watch->log, reterr));
+    watch->offset_needed = pyr_reader_position(watch->log).offset;
+    if (version != PYR_READ_FIRST) {
+        watch->positions[0] = watch->offset_needed;
+        log_reader_require_tombstones(watch->log);
+    }
+    kv_lock(table);
+    list_push_back(&table->watches, &watch->link);
+    kv_unlock(table);
+    return PYR_OK;
+}
+
+void kv_purge_tombstones(struct pyr_kv *kv, int64_t offset)
+{
+    struct partition *partition = kv->log->partition;
+    int64_t unwatched = offset;
+
+    kv_lock(kv);
+    LIST_FOREACH (node, &kv->watches) {
+        int64_t needed = container_of(node, struct pyr_kv_watch, link)->offset_needed;
+        if (kv->offset_end - needed <= KV_WATCH_LAG_MAX) {
+            unwatched = MIN(unwatched, needed);
+        }
+    }
+    store_lock(kv->log->store);
+    bool is_disk_full = shard_space(partition->shard, nullptr) != PYR_OK;
+    partition_purge_below(partition, is_disk_full ? offset : unwatched);
+    store_unlock(kv->log->store);
+    kv_unlock(kv);
+}
+
 /* Open a watch in which partition i starts at @versions[i * @stride]. */
 static enum pyr_err watch_open(struct pyr_kv *kv,
                                const struct pyr_kv_range *range,
@@ -54,6 +103,7 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
 {
     const struct pyr_kv_range all = {.is_backward = false};
     const struct pyr_kv_range *wanted = range ? range : &all;
+    TRY(RESERVED_CHECK(wanted, reterr));
     if (wanted->is_backward || wanted->after.data || wanted->index) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a watch does not support the range fields 'is_backward', 'after' and "
@@ -84,18 +134,13 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     if (kv->served) {
         err = served_watch_open(kv->served, watch->positions, &watch->served, reterr);
     } else {
-        err = pyr_reader_open(kv->log, versions[0], &watch->log, reterr);
+        err = open_embedded(watch, versions[0], reterr);
     }
     if (err != PYR_OK) {
         io_free(kv_io(kv), watch);
         return err;
     }
-    if (watch->log && versions[0] == PYR_READ_END) {
-        watch->positions[0] = pyr_reader_position(watch->log).offset;
-    }
-    if (watch->log && versions[0] != PYR_READ_FIRST) {
-        log_reader_require_tombstones(watch->log);
-    }
+    kv_add_child(kv, KV_CHILD_WATCH);
     *ret_watch = watch;
     return PYR_OK;
 }
@@ -199,21 +244,26 @@ void pyr_kv_watch_close(struct pyr_kv_watch *watch)
         store_unlock(watch->kv->log->store);
         notifier_close(&watch->notifier);
     }
+    if (watch->log) {
+        struct pyr_kv *table = table_of(watch);
+        kv_lock(table);
+        list_remove(&watch->link);
+        if (watch->offset_needed < table->offset_end) {
+            table->disk.kept_bytes = 0; /* The watch may have kept the log large. */
+        }
+        kv_unlock(table);
+    }
+    struct pyr_kv *kv = watch->kv;
     pyr_reader_close(watch->log);
     served_watch_close(watch->served);
-    io_free(kv_io(watch->kv), watch);
+    io_free(kv_io(kv), watch);
+    kv_remove_child(kv, KV_CHILD_WATCH);
 }
 
-enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_error *reterr)
-{
-    TRY(kv_check_one_partition(kv, "pyr_kv_partition_events_done", reterr));
-    return pyr_kv_partition_events_done(kv, 0, version, reterr);
-}
-
-enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
-                                          uint32_t partition,
-                                          int64_t version,
-                                          struct pyr_error *reterr)
+enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
+                                uint32_t partition,
+                                int64_t version,
+                                struct pyr_error *reterr)
 {
     TRY(kv_check_partition(kv, partition, reterr));
     if (kv->is_view) {
@@ -278,7 +328,7 @@ static enum pyr_err read_record(struct pyr_kv_watch *watch,
     uint64_t start_ns = timeout_ms > 0 ? io_now_mono_ns(kv_io(kv)) : 0;
     TRY(kv_check_fork(kv, reterr));
     for (int64_t left_ms = timeout_ms;; left_ms = remaining_ms(kv_io(kv), start_ns, timeout_ms)) {
-        int64_t delay_ms = kv_delete_expired(kv->base ? bytes_unconst(kv->base) : kv);
+        int64_t delay_ms = kv_delete_expired(table_of(watch));
         bool is_sweep_first = delay_ms >= 0 && (left_ms < 0 || delay_ms <= left_ms);
         enum pyr_err err =
             pyr_reader_next(watch->log, is_sweep_first ? delay_ms : left_ms, ret_record, reterr);
@@ -306,6 +356,7 @@ static enum pyr_err read_change(struct pyr_kv_watch *watch,
     }
     TRY(read_record(watch, timeout_ms, ret_change, reterr));
     watch->positions[0] = ret_change->offset + 1;
+    atomic_store_explicit(&watch->offset_needed, watch->positions[0], memory_order_relaxed);
     if (ret_change->offset >= kv_table_visible_end(watch->kv->table)) {
         publish_committed(watch->kv);
     }

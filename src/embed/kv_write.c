@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "embed/kv.h"
+#include "io/memory.h"
 
 enum { PREFETCH_DISTANCE = 4 }; /* Number of upcoming keys to prefetch. */
 
@@ -273,6 +274,9 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     if (kv->is_view) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "this view of a table is read-only");
     }
+    if (atomic_load_explicit(&kv->is_provisional, memory_order_acquire)) {
+        TRY(kv_confirm_definition(kv, reterr));
+    }
     enum pyr_err err = PYR_OK;
     if (kv->is_cache) {
         err = check_cache_write_limit(kv, call->writes, call->count, reterr);
@@ -282,11 +286,14 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     while (is_due) {
         err = write_once(kv, call, ret_receipt, reterr);
         if (err == PYR_ERR_NO_MEMORY) { /* KV-20: this attempt defragments the table first. */
+            uint64_t failures = io_failed_allocations(kv->engine.io);
             err = write_once(kv, call, ret_receipt, reterr);
+            err = kv_explain_no_memory(kv->engine.io, failures, err, reterr);
         }
-        is_due = err == PYR_ERR_NO_MEMORY && (reclaim_memory(kv) || wait_for_readers(kv, &waits));
+        bool lacks_memory = err == PYR_ERR_TABLE_FULL || err == PYR_ERR_NO_MEMORY;
+        is_due = lacks_memory && (reclaim_memory(kv) || wait_for_readers(kv, &waits));
     }
-    if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
+    if (err == PYR_ERR_TABLE_FULL || err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
         kv_lock(kv);
         kv->rejected += call->count;
         kv_unlock(kv);
@@ -297,12 +304,12 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
 /* -- Public API -- */
 
 enum pyr_err pyr_kv_write(struct pyr_kv *kv,
-                          const struct pyr_kv_change *writes,
+                          const struct pyr_kv_change *changes,
                           size_t count,
                           struct pyr_receipt *ret_receipt,
                           struct pyr_error *reterr)
 {
-    const struct kv_write_call call = {.writes = writes, .count = count};
+    const struct kv_write_call call = {.writes = changes, .count = count};
     return kv_write_checked(kv, &call, ret_receipt, reterr);
 }
 
@@ -315,7 +322,7 @@ enum pyr_err pyr_kv_put(struct pyr_kv *kv,
 {
     const struct pyr_kv_change write = {.key = key,
                                         .key_bytes = key_bytes,
-                                        .value = value || value_bytes > 0 ? value : "",
+                                        .value = value,
                                         .value_bytes = value_bytes};
     return pyr_kv_write(kv, &write, 1, nullptr, reterr);
 }
@@ -327,6 +334,7 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
 {
     const struct pyr_kv_change write = {.key = key,
                                         .key_bytes = key_bytes,
+                                        .kind = PYR_KV_DELETE,
                                         .condition = PYR_KV_IF_PRESENT};
     enum pyr_err err = pyr_kv_write(kv, &write, 1, nullptr, reterr);
     return err == PYR_ERR_CONDITION ? err_recode(reterr, PYR_ERR_NOT_FOUND) : err;
@@ -344,17 +352,17 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
 }
 
 enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
-                              const struct pyr_kv_change *write,
+                              const struct pyr_kv_change *change,
                               int64_t amount,
                               int64_t *ret_sum,
                               struct pyr_receipt *ret_receipt,
                               struct pyr_error *reterr)
 {
-    if (write->value || write->is_event) {
-        return err_set(reterr, PYR_ERR_INVALID, "an increment cannot have a value or be an event");
+    if (change->value_bytes > 0 || change->kind != PYR_KV_PUT) {
+        return err_set(reterr, PYR_ERR_INVALID, "an increment must be a put without a value");
     }
     int64_t sum = 0;
-    const struct kv_write_call call = {.writes = write, .count = 1, .sum = &sum, .amount = amount};
+    const struct kv_write_call call = {.writes = change, .count = 1, .sum = &sum, .amount = amount};
     TRY(kv_write_checked(kv, &call, ret_receipt, reterr));
     if (ret_sum) {
         *ret_sum = sum;

@@ -31,6 +31,7 @@
  */
 #pragma once
 
+#include "embed/catalog.h"
 #include "embed/compress.h"
 #include "embed/store.h"
 #include "record/builder.h"
@@ -38,12 +39,12 @@
 struct pyr_log {
     struct pyr_store *store;
     struct partition *partition;
-    uint32_t number; /* Partition number, for receipts. */
-    struct pyr_log_options options;
+    uint32_t number;                /* Partition number, for receipts. */
+    struct pyr_log_options options; /* With the stored options and the defaults filled in. */
+    struct list_node store_link;    /* In the store's list of open logs. */
+    _Atomic uint32_t reader_count;  /* Readers from pyr_reader_open. */
     bool owns_store;
-    /* Accept records without a key even if the log is compacted. Set if the log backs a key-value
-     * table. */
-    bool allows_keyless;
+    bool is_table; /* An open table owns the log, which therefore accepts records without a key. */
     bool is_repairing;       /* A thread is in pyr_log_repair(). */
     size_t gather_bytes_max; /* If not 0, the size limit of a batch; a larger append is divided. */
 
@@ -78,6 +79,39 @@ enum pyr_err log_format_name(const char *topic,
                              uint32_t partition,
                              char *ret_name,
                              struct pyr_error *reterr);
+
+/** Return PYR_ERR_INVALID if @options are not valid in @store. */
+enum pyr_err log_options_check(const struct pyr_store *store,
+                               const struct pyr_log_options *options,
+                               struct pyr_error *reterr);
+
+/** Open or create the log of @request with exactly the valid @options, whatever its definition
+ * says. The caller must close it with log_close. It holds the catalog lock, unless no other thread
+ * uses @store. */
+enum pyr_err log_attach(struct pyr_store *store,
+                        const struct log_request *request,
+                        const struct pyr_log_options *options,
+                        struct pyr_log **ret_log,
+                        struct pyr_error *reterr);
+
+/** Save @definition for the log of @request. If it only records what an earlier version did not, a
+ * full disk is no error, and a later open saves it. */
+enum pyr_err log_save_definition(struct pyr_store *store,
+                                 const struct log_request *request,
+                                 const struct log_definition *definition,
+                                 struct pyr_error *reterr);
+
+/** Close @log, which may be NULL, like pyr_log_close, but without checking what still uses it. */
+enum pyr_err log_close(struct pyr_log *log, struct pyr_error *reterr);
+
+/** Return PYR_ERR_INVALID if @log was opened with for_repair. */
+enum pyr_err log_check_writable(const struct pyr_log *log, struct pyr_error *reterr);
+
+/** Like pyr_reader_open, for a reader that the table of @log closes before it closes the log. */
+enum pyr_err log_open_own_reader(struct pyr_log *log,
+                                 int64_t offset,
+                                 struct pyr_reader **ret_reader,
+                                 struct pyr_error *reterr);
 
 /** Return the next offset to be assigned. The caller holds the store lock. If the open batch is on
  * loan, the offset may advance even so. */
@@ -126,7 +160,7 @@ void log_reader_require_tombstones(struct pyr_reader *reader);
  * if that can be told. Blocks. The caller does not hold the store lock. */
 enum pyr_err log_restore_gap(struct pyr_log *log, int64_t offset, struct pyr_error *reterr);
 
-/** Open the backup at @path, and its copy of @log. The caller must close *@ret_copy, which closes
+/** Open the backup at @path, and its copy of @log. The caller must pass *@ret_copy to log_close, which closes
  * the backup too. Returns PYR_ERR_FOREIGN if the backup has no such copy. */
 enum pyr_err log_open_backup(const struct pyr_log *log,
                              const char *path,

@@ -2,12 +2,12 @@
 embed_sources = files(
   'append.c',
   'backup.c',
+  'catalog.c',
   'delete.c',
   'find_time.c',
   'kv_disk.c',
   'kv_open.c',
   'kv_as_of.c',
-  'kv_catalog.c',
   'kv_delete_range.c',
   'kv_read.c',
   'kv_read_only.c',

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Default options, opening and closing stores and logs, and the store's housekeeper thread.
+ * Checking options, opening and closing stores and logs, and the store's housekeeper thread.
  *
  * A store creates its io context, event loop, data directory and shards in that order, and destroys
  * them in reverse. The housekeeper runs timers, and drives the event loop when I/O is in flight
@@ -21,27 +21,41 @@
 
 /* -- Options -- */
 
-void pyr_store_options_init(struct pyr_store_options *options)
+static int64_t option_in_effect(int64_t value, int64_t by_default)
 {
-    *options = (struct pyr_store_options){
-        .backend = PYR_BACKEND_AUTO,
-        .cache_enabled = true,
-        .cache_max_size = CACHE_BYTES_DEFAULT,
-        .max_buffer_time_ms = BUFFER_TIME_MS_DEFAULT,
-        .delete_grace_ms = DELETE_GRACE_MS_DEFAULT,
-        .scrub_bytes_per_s = SCRUB_BYTES_PER_S_DEFAULT,
-        .scrub_interval_ms = SCRUB_INTERVAL_MS_DEFAULT,
-        .slow_request_ms = 100,
-    };
+    return value == 0 ? by_default : MAX(value, 0);
 }
 
-void pyr_log_options_init(struct pyr_log_options *options)
+/* Check an option that may also be 0 or PYR_OFF. */
+static enum pyr_err check_option_range(const char *name,
+                                       int64_t value,
+                                       int64_t min,
+                                       int64_t max,
+                                       struct pyr_error *reterr)
 {
-    *options = (struct pyr_log_options){
-        .sync = PYR_SYNC_ALWAYS,
-        .sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT,
-        .segment_bytes = SEGMENT_BYTES_DEFAULT,
-    };
+    if (value == 0 || value == PYR_OFF || (value >= min && value <= max)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "%s: %" PRId64 " must be 0, PYR_OFF, or from %" PRId64 " to %" PRId64, name,
+                   value, min, max);
+}
+
+/* Replace the zeros of @options by the defaults, and PYR_OFF by 0. The store knows the defaults of
+ * `shards` and `delete_grace_ms`. */
+static void store_options_fill(struct pyr_store_options *options)
+{
+    if (options->cache_bytes_max == 0) {
+        options->cache_bytes_max = CACHE_BYTES_DEFAULT;
+    }
+    options->max_buffer_time_ms =
+        (int32_t)option_in_effect(options->max_buffer_time_ms, BUFFER_TIME_MS_DEFAULT);
+    options->scrub_bytes_per_s =
+        option_in_effect(options->scrub_bytes_per_s, SCRUB_BYTES_PER_S_DEFAULT);
+    options->scrub_interval_ms =
+        option_in_effect(options->scrub_interval_ms, SCRUB_INTERVAL_MS_DEFAULT);
+    options->slow_request_ms =
+        (int32_t)option_in_effect(options->slow_request_ms, SLOW_REQUEST_MS_DEFAULT);
 }
 
 static enum pyr_err store_options_check(const struct pyr_store_options *options,
@@ -52,10 +66,10 @@ static enum pyr_err store_options_check(const struct pyr_store_options *options,
         return err_set(reterr, PYR_ERR_INVALID, "backend: %d is not a valid enum pyr_backend value",
                        (int)options->backend);
     }
-    if (options->cache_max_size < CACHE_BYTES_MIN) {
+    if (options->cache_bytes_max != 0 && options->cache_bytes_max < CACHE_BYTES_MIN) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "cache_max_size: %" PRIu64 " is below the minimum of %" PRIu64,
-                       options->cache_max_size, CACHE_BYTES_MIN);
+                       "cache_bytes_max: %" PRIu64 " is below the minimum of %" PRIu64,
+                       options->cache_bytes_max, CACHE_BYTES_MIN);
     }
     bool is_wal_file_valid =
         options->wal_file_bytes == 0 || (options->wal_file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
@@ -77,39 +91,24 @@ static enum pyr_err store_options_check(const struct pyr_store_options *options,
         return err_set(reterr, PYR_ERR_INVALID, "shards: %" PRIu32 " is above the maximum of %d",
                        options->shards, STORE_SHARDS_MAX);
     }
-    if (options->scrub_bytes_per_s != 0 && (options->scrub_bytes_per_s < SCRUB_BYTES_PER_S_MIN ||
-                                            options->scrub_bytes_per_s > SCRUB_BYTES_PER_S_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "scrub_bytes_per_s: %" PRIu64 " must be 0 (disabled), or from %" PRIu64
-                       " to %" PRIu64,
-                       options->scrub_bytes_per_s, SCRUB_BYTES_PER_S_MIN, SCRUB_BYTES_PER_S_MAX);
-    }
-    if (options->delete_grace_ms > (uint64_t)TIMEOUT_MS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "delete_grace_ms: %" PRIu64 " is above the maximum of %" PRId64,
-                       options->delete_grace_ms, TIMEOUT_MS_MAX);
-    }
-    if (options->scrub_interval_ms > (uint64_t)TIMEOUT_MS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "scrub_interval_ms: %" PRIu64 " is above the maximum of %" PRId64,
-                       options->scrub_interval_ms, TIMEOUT_MS_MAX);
-    }
-    return PYR_OK;
+    TRY(check_option_range("max_buffer_time_ms", options->max_buffer_time_ms, 1, INT32_MAX,
+                           reterr));
+    TRY(check_option_range("slow_request_ms", options->slow_request_ms, 1, INT32_MAX, reterr));
+    TRY(check_option_range("delete_grace_ms", options->delete_grace_ms, 1, TIMEOUT_MS_MAX, reterr));
+    TRY(check_option_range("scrub_interval_ms", options->scrub_interval_ms, 1, TIMEOUT_MS_MAX,
+                           reterr));
+    return check_option_range("scrub_bytes_per_s", options->scrub_bytes_per_s,
+                              SCRUB_BYTES_PER_S_MIN, SCRUB_BYTES_PER_S_MAX, reterr);
 }
 
-static enum pyr_err log_options_check(const struct pyr_store *store,
-                                      const struct pyr_log_options *options,
-                                      struct pyr_error *reterr)
+enum pyr_err log_options_check(const struct pyr_store *store,
+                               const struct pyr_log_options *options,
+                               struct pyr_error *reterr)
 {
     TRY(RESERVED_CHECK(options, reterr));
     if (options->sync > PYR_SYNC_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "sync: %d is not a valid sync policy for a log",
                        (int)options->sync);
-    }
-    if (options->sync == PYR_SYNC_BATCH && options->sync_interval_ms == 0) {
-        return err_set(
-            reterr, PYR_ERR_INVALID,
-            "sync_interval_ms: must not be 0 with PYR_SYNC_BATCH; use PYR_SYNC_ALWAYS instead");
     }
     TRY(compaction_settings_check(&options->compaction, reterr));
     if (options->write_through && options->sync != PYR_SYNC_OS) {
@@ -117,14 +116,14 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
     }
     if (options->sync_on_write && store->is_cached) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "sync_on_write: requires a store with cache_enabled = false");
+                       "sync_on_write: requires a store that was opened with without_cache");
     }
     if (options->compression > PYR_COMPRESSION_AUTO) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "compression: %d is not a valid enum pyr_compression value",
                        (int)options->compression);
     }
-    if (options->segment_bytes < SEGMENT_BYTES_MIN) {
+    if (options->segment_bytes != 0 && options->segment_bytes < SEGMENT_BYTES_MIN) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "segment_bytes: %" PRIu64 " is below the minimum of %" PRIu64,
                        options->segment_bytes, SEGMENT_BYTES_MIN);
@@ -205,7 +204,7 @@ static enum pyr_err store_io_open(struct pyr_store *store,
     const struct io_options io_options = {.backend = backends[options->backend], .job_threads = 2};
     TRY(io_create(&io_options, &store->io, reterr));
     io_mutex_init(&store->lock, store->io, USAGE_SITE_STORE);
-    uint64_t slow_ns = options->slow_request_ms * (uint64_t)NS_PER_MS;
+    uint64_t slow_ns = (uint64_t)options->slow_request_ms * NS_PER_MS;
     store->slow_ns = slow_ns > 0 ? slow_ns : UINT64_MAX;
     store->slow_log = slow_log_create(store->io, 0, slow_ns);
     if (!store->slow_log) {
@@ -259,20 +258,20 @@ enum pyr_err pyr_store_open(const char *path,
                             struct pyr_store **ret_store,
                             struct pyr_error *reterr)
 {
-    struct pyr_store_options defaults;
-    pyr_store_options_init(&defaults);
-    const struct pyr_store_options *effective = options ? options : &defaults;
+    struct pyr_store_options effective = options ? *options : (struct pyr_store_options){0};
     if (!path || !ret_store) {
         return err_set(reterr, PYR_ERR_INVALID, "path and ret_store must not be NULL");
     }
-    TRY(store_options_check(effective, reterr));
+    TRY(store_options_check(&effective, reterr));
+    store_options_fill(&effective);
     struct pyr_store *store = calloc(1, sizeof *store);
     if (!store) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening store '%s'", path);
     }
     store->linger_timer.deadline_ns = IO_TIME_NEVER;
-    store->is_cached = effective->cache_enabled;
-    enum pyr_err err = store_start(store, path, effective, reterr);
+    store->is_cached = !effective.without_cache;
+    store->catalog_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    enum pyr_err err = store_start(store, path, &effective, reterr);
     if (err != PYR_OK) {
         store_free(store);
         err_wrap(reterr, "open store '%s'", path);
@@ -282,14 +281,41 @@ enum pyr_err pyr_store_open(const char *path,
     return PYR_OK;
 }
 
-void pyr_store_close(struct pyr_store *store)
+/* Return PYR_ERR_INVALID if a log of @store is open, other than @except. */
+static enum pyr_err store_check_unused(struct pyr_store *store,
+                                       const struct pyr_log *except,
+                                       struct pyr_error *reterr)
 {
-    if (!store || store_check_fork(store, nullptr) != PYR_OK) {
-        return; /* A forked child must not touch its parent's store. */
+    enum pyr_err err = PYR_OK;
+
+    store_lock(store);
+    LIST_FOREACH (node, &store->logs) {
+        const struct pyr_log *log = container_of(node, struct pyr_log, store_link);
+        if (log != except) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "cannot close store '%s' while its %s '%s' is open; close that first",
+                          store->dir.path, log->is_table ? "table" : "log", log->partition->name);
+            break;
+        }
     }
-    ASSERT(store->log_count == 0);
+    store_unlock(store);
+    return err;
+}
+
+static void store_close(struct pyr_store *store)
+{
     housekeeper_stop(store);
     store_free(store);
+}
+
+enum pyr_err pyr_store_close(struct pyr_store *store, struct pyr_error *reterr)
+{
+    if (store) {
+        TRY(store_check_fork(store, reterr)); /* A child must not touch its parent's store. */
+        TRY(store_check_unused(store, nullptr, reterr));
+        store_close(store);
+    }
+    return PYR_OK;
 }
 
 void pyr_store_recovery(struct pyr_store *store, struct pyr_recovery *ret_recovery)
@@ -328,40 +354,40 @@ static struct partition_options partition_options_of(const struct pyr_store *sto
     };
 }
 
-enum pyr_err pyr_store_log(struct pyr_store *store,
-                           const char *topic,
-                           uint32_t partition,
-                           const struct pyr_log_options *options,
-                           struct pyr_log **ret_log,
-                           struct pyr_error *reterr)
+enum pyr_err log_attach(struct pyr_store *store,
+                        const struct log_request *request,
+                        const struct pyr_log_options *options,
+                        struct pyr_log **ret_log,
+                        struct pyr_error *reterr)
 {
-    struct pyr_log_options defaults;
-    pyr_log_options_init(&defaults);
-    const struct pyr_log_options *effective = options ? options : &defaults;
-    TRY(store_check_fork(store, reterr));
-    TRY(log_options_check(store, effective, reterr));
-    char name[LOG_NAME_BYTES_MAX];
-    TRY(log_format_name(topic, partition, name, reterr));
+    const char *name = request->name;
     struct pyr_log *log = calloc(1, sizeof *log);
     if (!log) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening log '%s'", name);
     }
     log->store = store;
-    log->number = partition;
-    log->options = *effective;
+    log->number = request->partition;
+    log->is_table = request->kind == DEFINITION_TABLE;
+    log->options = *options;
     log->options.store = nullptr;
+    if (options->sync_interval_ms == 0) {
+        log->options.sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT;
+    }
+    if (options->segment_bytes == 0) {
+        log->options.segment_bytes = SEGMENT_BYTES_DEFAULT;
+    }
     log->loan_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     enum pyr_err err = PYR_OK;
-    if (effective->compression != PYR_COMPRESSION_NONE) {
+    if (options->compression != PYR_COMPRESSION_NONE) {
         err = compressor_init(&log->compressor, store->io,
-                              effective->compression == PYR_COMPRESSION_AUTO,
+                              options->compression == PYR_COMPRESSION_AUTO,
                               &store->counters[0].compression, reterr);
         if (err != PYR_OK) {
             free(log);
             return err;
         }
     }
-    const struct partition_options partition_options = partition_options_of(store, effective);
+    const struct partition_options partition_options = partition_options_of(store, &log->options);
     struct shard *shard = store_shard_of(store, name);
     store_lock(store);
     err = shard_partition_open(shard, name, &partition_options, &log->partition, reterr);
@@ -370,7 +396,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
         err = shard_partition_open(shard, name, &partition_options, &log->partition, reterr);
     }
     if (err == PYR_OK) {
-        store->log_count++;
+        list_push_back(&store->logs, &log->store_link);
     }
     store_ensure_driver(store);
     store_unlock(store);
@@ -383,18 +409,111 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     return PYR_OK;
 }
 
+enum pyr_err log_save_definition(struct pyr_store *store,
+                                 const struct log_request *request,
+                                 const struct log_definition *definition,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = definition_save(definition, store, request->name, reterr);
+    bool can_wait = definition->is_inferred && !request->replaces_options;
+    return err == PYR_ERR_DISK_FULL && can_wait ? PYR_OK : err;
+}
+
+/* Open the log of @request with its @definition. An existing log gets it first, so that retention
+ * never starts with options that could not be saved. A new one has no directory yet. */
+static enum pyr_err open_defined_log(struct pyr_store *store,
+                                     const struct log_request *request,
+                                     struct pyr_log_options options,
+                                     struct log_definition *definition,
+                                     struct pyr_log **ret_log,
+                                     struct pyr_error *reterr)
+{
+    TRY(definition_resolve(definition, store, request, reterr));
+    definition_apply(definition, &options);
+    if (!definition->is_new) {
+        TRY(log_save_definition(store, request, definition, reterr));
+        return log_attach(store, request, &options, ret_log, reterr);
+    }
+    struct pyr_log *log = nullptr;
+    TRY(log_attach(store, request, &options, &log, reterr));
+    enum pyr_err err = log_save_definition(store, request, definition, reterr);
+    if (err != PYR_OK) {
+        IGNORE_ERROR(log_close(log, nullptr), "the log is empty");
+        return err;
+    }
+    *ret_log = log;
+    return PYR_OK;
+}
+
+static enum pyr_err open_for_repair(struct pyr_store *store,
+                                    const struct log_request *request,
+                                    struct pyr_log_options options,
+                                    struct pyr_log **ret_log,
+                                    struct pyr_error *reterr)
+{
+    store_lock(store);
+    bool exists = shard_partition_find(store_shard_of(store, request->name), request->name);
+    store_unlock(store);
+    if (!exists) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log or table '%s'", request->name);
+    }
+    definition_apply(&(struct log_definition){0}, &options);
+    return log_attach(store, request, &options, ret_log, reterr);
+}
+
+enum pyr_err pyr_store_open_log(struct pyr_store *store,
+                                const char *topic,
+                                uint32_t partition,
+                                const struct pyr_log_options *options,
+                                struct pyr_log **ret_log,
+                                struct pyr_error *reterr)
+{
+    const struct pyr_log_options given = options ? *options : (struct pyr_log_options){0};
+    struct log_request request = {.partition = partition, .kind = DEFINITION_LOG};
+    struct log_definition definition = {0};
+
+    TRY(store_check_fork(store, reterr));
+    TRY(log_options_check(store, &given, reterr));
+    TRY(log_format_name(topic, partition, request.name, reterr));
+    definition_request_options(&request, &given);
+    store_lock_catalog(store);
+    enum pyr_err err = given.for_repair
+                           ? open_for_repair(store, &request, given, ret_log, reterr)
+                           : open_defined_log(store, &request, given, &definition, ret_log, reterr);
+    store_unlock_catalog(store);
+    definition_free(&definition, store->io);
+    return err;
+}
+
+enum pyr_err log_check_writable(const struct pyr_log *log, struct pyr_error *reterr)
+{
+    if (log->options.for_repair) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "log '%s' was opened with for_repair; open it without that to change it",
+                       log->partition->name);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err pyr_log_open(const char *path,
                           const struct pyr_log_options *options,
                           struct pyr_log **ret_log,
                           struct pyr_error *reterr)
 {
+    struct pyr_store_options store_options = {0};
+    if (options && options->store) {
+        store_options = *options->store;
+    }
+    if (options && (options->must_exist || options->for_repair)) {
+        store_options.must_exist = true;
+    }
     struct pyr_store *store = nullptr;
-    TRY(pyr_store_open(path, options ? options->store : nullptr, &store, reterr));
+    TRY(pyr_store_open(path, &store_options, &store, reterr));
     ASSERT(store);
     struct pyr_log *log = nullptr;
-    enum pyr_err err = pyr_store_log(store, "log", 0, options, &log, reterr);
+    enum pyr_err err = pyr_store_open_log(store, "log", 0, options, &log, reterr);
     if (err != PYR_OK) {
-        pyr_store_close(store);
+        store_close(store);
         return err;
     }
     ASSERT(log);
@@ -404,39 +523,68 @@ enum pyr_err pyr_log_open(const char *path,
 }
 
 /* Sync @log. If the disk is full, retry for a short time in case space is freed. */
-static enum pyr_err sync_before_close(struct pyr_log *log)
+static enum pyr_err sync_before_close(struct pyr_log *log, struct pyr_error *reterr)
 {
     uint64_t deadline_ns = io_now_mono_ns(log->store->io) + CLOSE_FULL_NS;
-    enum pyr_err err = pyr_log_sync(log, nullptr);
+    enum pyr_err err = pyr_log_sync(log, reterr);
     while (err == PYR_ERR_DISK_FULL && io_now_mono_ns(log->store->io) < deadline_ns) {
         store_lock(log->store);
         store_wait_for_space(log->store, log->partition->shard);
         store_unlock(log->store);
-        err = pyr_log_sync(log, nullptr);
+        err = pyr_log_sync(log, reterr);
     }
     return err;
 }
 
-void pyr_log_close(struct pyr_log *log)
+enum pyr_err log_close(struct pyr_log *log, struct pyr_error *reterr)
 {
-    if (!log || store_check_fork(log->store, nullptr) != PYR_OK) {
-        return;
+    if (!log) {
+        return PYR_OK;
     }
     struct pyr_store *store = log->store;
-    enum pyr_err err = sync_before_close(log);
+    enum pyr_err err = sync_before_close(log, reterr);
+    if (err != PYR_OK) { /* PYR_ERR_DISK_FULL would invite the caller to retry. */
+        err = err_recode(reterr, PYR_ERR_FAILED);
+        err_wrap(reterr, "log '%s' is closed, but its last records may be lost",
+                 log->partition->name);
+    }
     store_lock(store);
     if (err != PYR_OK && log_has_open_batch(log)) {
         log_discard_batch(log);
     }
     shard_partition_release(log->partition);
-    store->log_count--;
+    list_remove(&log->store_link);
     store_unlock(store);
     bool owns_store = log->owns_store;
     compressor_deinit(&log->compressor);
     free(log);
     if (owns_store) {
-        pyr_store_close(store);
+        store_close(store);
     }
+    return err;
+}
+
+enum pyr_err pyr_log_close(struct pyr_log *log, struct pyr_error *reterr)
+{
+    if (!log) {
+        return PYR_OK;
+    }
+    TRY(store_check_fork(log->store, reterr));
+    if (log->is_table) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "log '%s' belongs to an open table; close that with pyr_kv_close",
+                       log->partition->name);
+    }
+    if (log->reader_count > 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot close log '%s' while it has open readers (%" PRIu32
+                       "); close them first",
+                       log->partition->name, log->reader_count);
+    }
+    if (log->owns_store) {
+        TRY(store_check_unused(log->store, log, reterr));
+    }
+    return log_close(log, reterr);
 }
 
 struct pyr_store *pyr_log_store(struct pyr_log *log)

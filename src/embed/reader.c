@@ -34,6 +34,7 @@
 
 struct pyr_reader {
     struct pyr_log *log;
+    bool is_counted;    /* In log->reader_count. */
     int64_t offset;     /* Offset of the next record to return. */
     int64_t cleaned_to; /* See partition_view_continue(). */
 
@@ -315,7 +316,9 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
     int64_t end = log->partition->offset_committed;
     int64_t resolved = offset == PYR_READ_FIRST ? first : offset == PYR_READ_END ? end : offset;
     int64_t purged_to = log->partition->cleaned.purged_to;
+    enum pyr_err err = partition_check(log->partition, reterr);
     store_unlock(log->store);
+    TRY(err);
     if (resolved < first || resolved > end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " of log '%s' is outside the valid range %" PRId64
@@ -334,10 +337,10 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
     return PYR_OK;
 }
 
-enum pyr_err pyr_reader_open(struct pyr_log *log,
-                             int64_t offset,
-                             struct pyr_reader **ret_reader,
-                             struct pyr_error *reterr)
+enum pyr_err log_open_own_reader(struct pyr_log *log,
+                                 int64_t offset,
+                                 struct pyr_reader **ret_reader,
+                                 struct pyr_error *reterr)
 {
     int64_t resolved = 0;
     int64_t cleaned_to = 0;
@@ -355,6 +358,17 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
     return PYR_OK;
 }
 
+enum pyr_err pyr_reader_open(struct pyr_log *log,
+                             int64_t offset,
+                             struct pyr_reader **ret_reader,
+                             struct pyr_error *reterr)
+{
+    TRY(log_open_own_reader(log, offset, ret_reader, reterr));
+    (*ret_reader)->is_counted = true;
+    log->reader_count++;
+    return PYR_OK;
+}
+
 void log_reader_require_tombstones(struct pyr_reader *reader)
 {
     reader->cleaned_to = 0;
@@ -369,6 +383,9 @@ void pyr_reader_close(struct pyr_reader *reader)
     log_reader_deinit(&reader->segments);
     io_free(reader->log->store->io, reader->decompressed.data);
     io_free(reader->log->store->io, reader->workspace.data);
+    if (reader->is_counted) {
+        reader->log->reader_count--;
+    }
     free(reader);
 }
 

@@ -276,7 +276,7 @@ enum pyr_err pyr_log_repair(struct pyr_log *log,
     }
 
     store_lock(log->store);
-    bool is_in_use = log->allows_keyless || log->is_repairing;
+    bool is_in_use = log->is_table || log->is_repairing;
     log->is_repairing |= !is_in_use;
     store_unlock(log->store);
     if (is_in_use) {
@@ -286,7 +286,7 @@ enum pyr_err pyr_log_repair(struct pyr_log *log,
     }
 
     enum pyr_err err = repair_segments(&repair, reterr);
-    pyr_log_close(repair.backup);
+    IGNORE_ERROR(log_close(repair.backup, nullptr), "the backup was only read");
     io_free(log->store->io, repair.copies);
 
     store_lock(log->store);

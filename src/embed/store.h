@@ -93,6 +93,10 @@ struct pyr_store {
     char description[256];
     const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
+    /* Held while a log is opened, deleted or restored, so that a name keeps its directory and
+     * definition meanwhile. It is taken before `lock`. */
+    pthread_mutex_t catalog_lock;
+
     struct io_mutex lock; /* Guards the shards and all fields below. */
     pthread_cond_t housekeeper_wake;
     pthread_t housekeeper;
@@ -108,7 +112,7 @@ struct pyr_store {
     struct list waiters;
     struct list open_batches; /* The logs that have an open batch. */
     struct io_timer linger_timer;
-    uint32_t log_count;
+    struct list logs; /* The open logs. */
 };
 
 /** Acquire the store lock. */
@@ -116,6 +120,12 @@ struct pyr_store {
 
 /** Release the store lock. */
 #define store_unlock(store) io_mutex_unlock(&(store)->lock)
+
+/** Acquire the catalog lock. */
+#define store_lock_catalog(store) ((void)pthread_mutex_lock(&(store)->catalog_lock))
+
+/** Release the catalog lock. */
+#define store_unlock_catalog(store) ((void)pthread_mutex_unlock(&(store)->catalog_lock))
 
 /** Return PYR_ERR_FORKED in a child of the process that opened @store, and PYR_OK otherwise.
  * Thread-safe. */

@@ -9,18 +9,28 @@
  * running the event loop does the work of all shards. Other code finds a log's shard through the
  * log's struct partition. Store-wide limits, such as the cache size, are divided among the shards.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/checksum.h"
+#include "base/endian.h"
 #include "config/config_limits.h"
 #include "embed/store.h"
+#include "io/by_path.h"
 #include "partition/reshard.h"
+#include "segment/writer.h"
 
 /* Minimum number of open segments per shard, however many shards there are. */
 enum { SEGMENT_HANDLES_MIN = 8 };
+
+/* Holds delete_grace_ms and its CRC32C, unless the store has always had the default. */
+#define GRACE_FILE_NAME "delete-grace"
+
+enum { GRACE_FILE_BYTES = 12 };
 
 struct shard *store_shard_of(const struct pyr_store *store, const char *name)
 {
@@ -60,9 +70,9 @@ static struct shard_options shard_options_of(struct pyr_store *store,
 {
     ASSERT(shards > 0);
 
-    uint64_t cache_bytes = options->cache_max_size / shards;
+    uint64_t cache_bytes = options->cache_bytes_max / shards;
     uint32_t handles = SHARD_SEGMENT_HANDLES_MAX / shards;
-    uint64_t scrub_bytes = options->scrub_bytes_per_s;
+    uint64_t scrub_bytes = (uint64_t)options->scrub_bytes_per_s;
     bool wal_follows_load = options->wal_file_bytes == 0;
     return (struct shard_options){
         .dir = &store->dir,
@@ -76,10 +86,49 @@ static struct shard_options shard_options_of(struct pyr_store *store,
         .segment_handles_max = MAX(handles, SEGMENT_HANDLES_MIN),
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .compaction_bytes_per_s = (options->compaction_bytes_per_s + shards - 1) / shards,
-        .scrub_interval_ns = options->scrub_interval_ms * 1000000,
-        .delete_grace_ns = options->delete_grace_ms * 1000000,
+        .scrub_interval_ns = (uint64_t)options->scrub_interval_ms * 1000000,
         .accepts_clock_step = options->accept_clock_step,
     };
+}
+
+/* Return the stored grace period of deleted logs. If its file cannot be read, keep them as long as
+ * possible. */
+static int64_t load_grace_ms(struct pyr_store *store)
+{
+    char path[PATH_BYTES_MAX];
+    uint8_t file[GRACE_FILE_BYTES];
+    size_t bytes = 0;
+
+    dir_path(&store->dir, GRACE_FILE_NAME, path);
+    int error = io_path_read(store->io, path, (struct bytes_mut){file, sizeof file}, 0, &bytes);
+    if (error == ENOENT) {
+        return DELETE_GRACE_MS_DEFAULT;
+    }
+    bool is_intact = error == 0 && bytes == sizeof file &&
+                     get_le32(file + 8) == checksum_crc32c(0, (struct bytes){file, 8});
+    return is_intact ? (int64_t)MIN(get_le64(file), (uint64_t)TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX;
+}
+
+/* Set the grace period of deleted logs in @options to @given_ms and store it, or to the stored one
+ * if that is 0. Otherwise a program that sets none would remove what another wants to keep. */
+static enum pyr_err choose_grace(struct pyr_store *store,
+                                 int64_t given_ms,
+                                 struct shard_options *options,
+                                 struct pyr_error *reterr)
+{
+    int64_t stored_ms = load_grace_ms(store);
+    int64_t grace_ms = given_ms == 0 ? stored_ms : MAX(given_ms, 0);
+    uint8_t file[GRACE_FILE_BYTES];
+
+    options->delete_grace_ns = (uint64_t)grace_ms * 1000000;
+    if (grace_ms == stored_ms) {
+        return PYR_OK;
+    }
+    put_le64(file, (uint64_t)grace_ms);
+    put_le32(file + 8, checksum_crc32c(0, (struct bytes){file, 8}));
+    enum pyr_err err = segment_file_replace(store->io, store->dir.path, GRACE_FILE_NAME,
+                                            (struct bytes){file, sizeof file}, reterr);
+    return err == PYR_ERR_DISK_FULL ? PYR_OK : err; /* A store must open on a full disk. */
 }
 
 /* Open all shards of the data directory, and add their recovery results to @report. */
@@ -129,6 +178,7 @@ enum pyr_err store_shards_open(struct pyr_store *store,
                        " shards, but an embedded store supports at most %d",
                        store->dir.path, shards, STORE_SHARDS_MAX);
     }
+    TRY(choose_grace(store, options->delete_grace_ms, &shard_options, reterr));
     TRY(reshard_run(store->loop, &shard_options, options->shards, &report, reterr));
     TRY(shards_open(store, &shard_options, &report, reterr));
     TRY(dir_set_ready(&store->dir, reterr));

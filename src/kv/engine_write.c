@@ -16,6 +16,7 @@
 
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "base/reserved.h"
 #include "io/expiry_clock.h"
 #include "kv/engine.h"
 #include "kv/internal.h"
@@ -265,8 +266,28 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
     return PYR_OK;
 }
 
+/* Validate a change that is not a put. */
+static enum pyr_err validate_kind(const struct pyr_kv_change *change, struct pyr_error *reterr)
+{
+    bool has_only_value =
+        change->key_bytes == 0 && change->ttl_ms == 0 && change->condition == PYR_KV_ALWAYS;
+
+    if (change->kind > PYR_KV_EVENT) {
+        return err_set(reterr, PYR_ERR_INVALID, "a change has the unknown kind %d",
+                       (int)change->kind);
+    }
+    if (change->kind == PYR_KV_DELETE && change->value_bytes > 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a delete must not have a value");
+    }
+    if (change->kind == PYR_KV_EVENT && !has_only_value) {
+        return err_set(reterr, PYR_ERR_INVALID, "an event must not have a key, condition or TTL");
+    }
+    return PYR_OK;
+}
+
 enum pyr_err kv_change_validate(const struct pyr_kv_change *change, struct pyr_error *reterr)
 {
+    TRY(RESERVED_CHECK(change, reterr));
     if ((!change->key && change->key_bytes > 0) || (!change->value && change->value_bytes > 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "a key or value is NULL, but its length is not 0");
     }
@@ -277,11 +298,8 @@ enum pyr_err kv_change_validate(const struct pyr_kv_change *change, struct pyr_e
         return err_set(reterr, PYR_ERR_INVALID, "a write has the unknown condition %d",
                        (int)change->condition);
     }
-    bool is_plain =
-        !change->key && change->value && change->ttl_ms == 0 && change->condition == PYR_KV_ALWAYS;
-    if (change->is_event && !is_plain) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a write with is_event set must have a value, and no key, condition or TTL");
+    if (change->kind != PYR_KV_PUT) {
+        TRY(validate_kind(change, reterr));
     }
     if (change->key_bytes > KV_KEY_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
@@ -316,7 +334,7 @@ static enum pyr_err check_condition(struct kv_engine *engine,
                                     struct pyr_error *reterr)
 {
     TRY(kv_change_validate(change, reterr));
-    if (change->is_event) {
+    if (change->kind == PYR_KV_EVENT) {
         return PYR_OK;
     }
     struct bytes key = {change->key, change->key_bytes};
@@ -350,11 +368,13 @@ static struct kv_staged *next_staged(const struct kv_engine *engine)
 static struct pyr_record *append_record(struct kv_engine_write *write,
                                         const struct pyr_kv_change *change)
 {
+    const void *key = change->key ? change->key : ""; /* In a record, NULL is not empty. */
+    const void *value = change->value ? change->value : "";
     struct pyr_record *record = &write->records[write->record_count++];
     *record = (struct pyr_record){.timestamp_ms = write->now_ms,
-                                  .key = change->key || change->is_event ? change->key : "",
+                                  .key = change->kind == PYR_KV_EVENT ? nullptr : key,
                                   .key_bytes = change->key_bytes,
-                                  .value = change->value,
+                                  .value = change->kind == PYR_KV_DELETE ? nullptr : value,
                                   .value_bytes = change->value_bytes};
     write->bytes += RECORD_OVERHEAD_BYTES + change->key_bytes + change->value_bytes;
     return record;
@@ -395,13 +415,14 @@ static enum pyr_err stage_record(struct kv_engine *engine,
 {
     struct kv_engine_write *write = &engine->write;
     struct kv_staged *staged = next_staged(engine);
-    int64_t ttl_ms = change->value && change->ttl_ms <= TTL_MS_MAX ? change->ttl_ms : 0;
+    bool is_deletion = change->kind == PYR_KV_DELETE;
+    int64_t ttl_ms = !is_deletion && change->ttl_ms <= TTL_MS_MAX ? change->ttl_ms : 0;
     const struct kv_change wanted = {.key = {change->key, change->key_bytes},
                                      .value = {change->value, change->value_bytes},
-                                     .is_deletion = !change->value,
+                                     .is_deletion = is_deletion,
                                      .expiry_ms = ttl_ms > 0 ? ttl_start_ms(engine) + ttl_ms : 0};
     staged->entry = nullptr;
-    if (!change->is_event) {
+    if (change->kind != PYR_KV_EVENT) {
         TRY(stage_change(engine, &wanted, staged, reterr));
     }
     struct pyr_record *record = append_record(write, change);
@@ -418,7 +439,7 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
     const struct kv_entry *newest = nullptr;
     const struct kv_entry *live = nullptr;
     TRY(check_condition(engine, change, &newest, &live, reterr));
-    if (!change->value && (!newest || newest->is_deleted)) {
+    if (change->kind == PYR_KV_DELETE && (!newest || newest->is_deleted)) {
         return PYR_OK;
     }
     if (change->ttl_ms == PYR_KV_KEEP_TTL) {
@@ -451,8 +472,6 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
                                  struct pyr_error *reterr)
 {
     struct pyr_kv_change put = *change;
-    put.value = ""; /* The sum is not known yet. */
-    put.value_bytes = 0;
     const struct kv_entry *newest = nullptr;
     const struct kv_entry *live = nullptr;
     TRY(check_condition(engine, &put, &newest, &live, reterr));
@@ -490,7 +509,9 @@ static bool begin_deletions(struct kv_engine *engine, const struct kv_entry **en
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         const struct kv_entry *entry = entries[index];
-        const struct pyr_kv_change deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
+        const struct pyr_kv_change deletion = {.key = entry->data,
+                                               .key_bytes = entry->key_bytes,
+                                               .kind = PYR_KV_DELETE};
         /* A tombstone would also delete the value that an open transaction has written. */
         if (!kv_pending_has_key(engine, kv_entry_key(entry))) {
             err = stage_record(engine, &deletion, nullptr);

@@ -108,7 +108,7 @@ enum pyr_err kv_workload_fill(struct kv_workload *workload, int signal_fd, struc
     pyr_kv_describe(workload->kv, &workload->info);
     for (uint32_t partition = 0; partition < workload->info.partitions; partition++) {
         struct pyr_kv_stats stat;
-        TRY(pyr_kv_partition_stat(workload->kv, partition, &stat, reterr));
+        TRY(pyr_kv_stat(workload->kv, partition, &stat, reterr));
         keys += stat.keys;
     }
     for (uint32_t partition = 0; partition < workload->info.partitions && keys < wanted;
@@ -215,7 +215,7 @@ const struct kv_result *kv_workload_finish(struct kv_workload *workload)
     result->keys = atomic_load(&workload->keys);
     result->is_cache = workload->is_cache;
     if (workload->is_cache) {
-        pyr_kv_stat(workload->kv, &result->stat);
+        IGNORE_ERROR(pyr_kv_stat(workload->kv, 0, &result->stat, nullptr), "a cache is embedded");
     }
     return result;
 }
@@ -228,11 +228,12 @@ static enum pyr_err open_table(struct kv_workload *workload,
 {
     const struct load_options *options = workload->options;
     struct pyr_store_options store = load_store_options(options);
-    struct pyr_kv_options table;
-    pyr_kv_options_init(&table);
+    struct pyr_kv_options table = {0};
     table.is_ordered = true;
+    table.sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT; /* The report names it. */
+    table.replace_options = options->preset != nullptr;
     uint64_t bytes = (uint64_t)options->keys * (uint64_t)(options->record_bytes + 128);
-    table.memory_max_size = bytes * SHARE_OF_MEMORY + table.memory_max_size;
+    table.memory_bytes_max = bytes * SHARE_OF_MEMORY + GIB;
     if (options->preset) {
         TRY(load_preset_read(options->preset, &store, &table, reterr));
     }
@@ -248,7 +249,7 @@ static enum pyr_err open_table(struct kv_workload *workload,
     TRY(pyr_store_open(options->dir, &store, &workload->store, reterr));
     const struct pyr_log_options log = {.sync = table.sync,
                                         .sync_interval_ms = table.sync_interval_ms,
-                                        .write_through = table.write_through != 0};
+                                        .write_through = table.write_through};
     *ret_words = target_describe_store(workload->store, &log);
     return pyr_kv_open(workload->store, options->topic, &table, &workload->kv, reterr);
 }
@@ -259,8 +260,7 @@ static enum pyr_err connect_table(struct kv_workload *workload,
                                   struct target_description *ret_words,
                                   struct pyr_error *reterr)
 {
-    struct pyr_kv_options table;
-    pyr_kv_options_init(&table);
+    struct pyr_kv_options table = {0};
     table.level = (enum pyr_level)options->level;
     TRY(load_connect(options, 1, &workload->client, reterr));
     TRY(load_topic_prepare(workload->client, options, ret_words, reterr));
@@ -323,8 +323,8 @@ void kv_workload_close(struct kv_workload *workload)
     for (int64_t index = 0; workload->workers && index < workload->options->threads; index++) {
         pyr_kv_reader_close(workload->workers[index].reader);
     }
-    pyr_kv_close(workload->kv);
-    pyr_store_close(workload->store);
+    IGNORE_ERROR(pyr_kv_close(workload->kv, nullptr), "the run is over");
+    IGNORE_ERROR(pyr_store_close(workload->store, nullptr), "no table is open");
     pyr_client_close(workload->client);
     free(workload->workers);
     free(workload->filler);

@@ -578,14 +578,13 @@ enum pyr_err load_options_validate(struct load_options *options,
 
 struct pyr_store_options load_store_options(const struct load_options *options)
 {
-    struct pyr_store_options store;
-    pyr_store_options_init(&store);
+    struct pyr_store_options store = {0};
 
     store.backend = (enum pyr_backend)options->backend;
     store.must_exist = options->mode == LOAD_MODE_READ || options->must_exist;
-    store.cache_enabled = !options->without_cache;
+    store.without_cache = options->without_cache;
     if (options->cache_bytes > 0) {
-        store.cache_max_size = (uint64_t)options->cache_bytes;
+        store.cache_bytes_max = (uint64_t)options->cache_bytes;
     }
     if (options->wal_file_bytes > 0) {
         store.wal_file_bytes = (uint64_t)options->wal_file_bytes;
@@ -599,8 +598,7 @@ struct pyr_store_options load_store_options(const struct load_options *options)
 
 struct pyr_log_options load_log_options(const struct load_options *options)
 {
-    struct pyr_log_options log;
-    pyr_log_options_init(&log);
+    struct pyr_log_options log = {0};
 
     log.sync = options->sync;
     log.sync_interval_ms = options->sync_interval_ms;
@@ -608,9 +606,8 @@ struct pyr_log_options load_log_options(const struct load_options *options)
     log.retention_bytes = (uint64_t)options->retention_bytes;
     log.use_mmap = options->use_mmap;
     log.compression = (enum pyr_compression)options->compression;
-    if (options->segment_bytes > 0) {
-        log.segment_bytes = (uint64_t)options->segment_bytes;
-    }
+    log.segment_bytes = (uint64_t)options->segment_bytes;
+    log.replace_options = options->segment_bytes > 0 || options->retention_bytes > 0;
     return log;
 }
 

@@ -27,7 +27,7 @@ static const struct {
     size_t at;
 } rows[] = {
 
-    {"store", "cache_max_size", KIND_BYTES, offsetof(struct preset, store.cache_max_size)},
+    {"store", "cache_bytes_max", KIND_BYTES, offsetof(struct preset, store.cache_bytes_max)},
     {"store", "max_buffer_time_ms", KIND_MS, offsetof(struct preset, store.max_buffer_time_ms)},
     {"store", "wal_file_bytes", KIND_BYTES, offsetof(struct preset, store.wal_file_bytes)},
     {"store", "wal_files_max", KIND_COUNT, offsetof(struct preset, store.wal_files_max)},
@@ -35,7 +35,7 @@ static const struct {
     {"table", "sync_interval_ms", KIND_MS, offsetof(struct preset, table.sync_interval_ms)},
     {"table", "is_ordered", KIND_FLAG, offsetof(struct preset, table.is_ordered)},
     {"table", "is_cache", KIND_FLAG, offsetof(struct preset, table.is_cache)},
-    {"table", "memory_max_size", KIND_BYTES, offsetof(struct preset, table.memory_max_size)},
+    {"table", "memory_bytes_max", KIND_BYTES, offsetof(struct preset, table.memory_bytes_max)},
     {"table", "memory_warm_bytes", KIND_BYTES, offsetof(struct preset, table.memory_warm_bytes)},
     {"table", "segment_bytes", KIND_BYTES, offsetof(struct preset, table.segment_bytes)},
     {"table", "compression", KIND_COMPRESSION, offsetof(struct preset, table.compression)},
@@ -57,7 +57,7 @@ static enum pyr_err put_text(enum kind kind,
         TRY(parse_bytes(text, range, &number, reterr));
         *(uint64_t *)field = (uint64_t)number;
     } else if (kind == KIND_MS) {
-        TRY(parse_duration_ns(text, (struct parse_range){0, UINT32_MAX * NS_PER_MS}, &number,
+        TRY(parse_duration_ns(text, (struct parse_range){0, INT32_MAX * NS_PER_MS}, &number,
                               reterr));
         *(uint32_t *)field = (uint32_t)(number / NS_PER_MS);
     } else if (kind == KIND_SYNC) {

@@ -145,9 +145,9 @@ static void store_close(struct load_target *target)
 {
     struct store_target *store = store_of(target);
     for (int64_t index = 0; store->logs && index < store->options->partitions; index++) {
-        pyr_log_close(store->logs[index]);
+        IGNORE_ERROR(pyr_log_close(store->logs[index], nullptr), "the run is over");
     }
-    pyr_store_close(store->store);
+    IGNORE_ERROR(pyr_store_close(store->store, nullptr), "no log is open");
     free(store->logs);
     free(store);
 }
@@ -163,8 +163,8 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
     }
     TRY(pyr_store_open(options->dir, &store_options, &store->store, reterr));
     for (int64_t index = 0; index < options->partitions; index++) {
-        TRY(pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
-                          &store->logs[index], reterr));
+        TRY(pyr_store_open_log(store->store, options->topic, (uint32_t)index, &log_options,
+                               &store->logs[index], reterr));
     }
     return PYR_OK;
 }

@@ -13,16 +13,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/reserved.h"
 #include "base/time_units.h"
+#include "io/by_path.h"
 #include "io/system.h"
 #include "profile/report.h"
 #include "profile/sampler.h"
+
+enum { HZ_DEFAULT = 99, OVERHEAD_PPM_DEFAULT = 10000, RETENTION_MS_DEFAULT = 7 * 24 * 3600 * 1000 };
 
 #define SCAN_INTERVAL_NS (200 * NS_PER_MS)
 
 struct pyr_profile {
     struct pyr_profile_options options;
-    char directory[1024];
+    char directory[PATH_BYTES_MAX];
     char name[64];
     pid_t process;
     pthread_t thread;
@@ -32,14 +36,6 @@ struct pyr_profile {
     struct profile_table *table;
     uint64_t start_ns;
 };
-
-void pyr_profile_options_init(struct pyr_profile_options *options)
-{
-    *options = (struct pyr_profile_options){.hz = 99,
-                                            .name = "cpu",
-                                            .overhead_max_ppm = 10000,
-                                            .retention_ms = MS_PER_S * 3600 * 24 * 7};
-}
 
 static struct profile_info describe(const struct pyr_profile *profile,
                                     enum pyr_profile_format format)
@@ -55,7 +51,7 @@ static struct profile_info describe(const struct pyr_profile *profile,
 
 static void delete_old_files(const struct pyr_profile *profile)
 {
-    DIR *directory = profile->options.retention_ms ? opendir(profile->directory) : nullptr;
+    DIR *directory = opendir(profile->directory);
     if (!directory) {
         return;
     }
@@ -149,7 +145,7 @@ static void *profiler_main(void *ctx)
         is_stopping = sem_clockwait(&profile->stop, CLOCK_MONOTONIC, &until) == 0;
         (void)sampler_scan_threads(&profile->sampler); /* The next scan retries what failed. */
         if (interval_ms > 0 && profile->options.overhead_max_ppm > 0) {
-            sampler_limit_overhead(&profile->sampler, profile->options.overhead_max_ppm);
+            sampler_limit_overhead(&profile->sampler, (uint32_t)profile->options.overhead_max_ppm);
         }
         uint64_t age_ms = (kernel_now_mono_ns(nullptr) - profile->start_ns) / NS_PER_MS;
         if (interval_ms > 0 && (is_stopping || age_ms >= interval_ms)) {
@@ -160,11 +156,20 @@ static void *profiler_main(void *ctx)
 }
 
 static enum pyr_err set_options(struct pyr_profile *profile,
-                                const struct pyr_profile_options *options,
+                                const struct pyr_profile_options *given,
                                 struct pyr_error *reterr)
 {
-    profile->options = *options;
-    if (options->hz < 1 || options->hz > 1000) {
+    struct pyr_profile_options *options = &profile->options;
+
+    TRY(RESERVED_CHECK(given, reterr));
+    *options = *given;
+    options->hz = given->hz != 0 ? given->hz : HZ_DEFAULT;
+    options->name = given->name ? given->name : "cpu";
+    options->retention_ms = given->retention_ms != 0 ? given->retention_ms : RETENTION_MS_DEFAULT;
+    if (options->overhead_max_ppm == 0) {
+        options->overhead_max_ppm = OVERHEAD_PPM_DEFAULT;
+    }
+    if (options->hz > 1000) {
         return err_set(reterr, PYR_ERR_INVALID, "hz (%u) must be from 1 to 1000", options->hz);
     }
     if (options->interval_ms > 0 && options->interval_ms < MS_PER_S) {
@@ -172,12 +177,16 @@ static enum pyr_err set_options(struct pyr_profile *profile,
                        "interval_ms (%" PRIu64 ") must be 0 or at least 1000",
                        options->interval_ms);
     }
-    const char *directory = options->directory ? options->directory : "";
-    if (!options->name || strlen(options->name) >= sizeof profile->name ||
-        strchr(options->name, '/') || strlen(directory) >= sizeof profile->directory) {
+    char directory[PATH_BYTES_MAX] = "";
+    size_t directory_bytes = options->directory ? strlen(options->directory) : 0;
+    if (directory_bytes > 0 && directory_bytes + 1 < sizeof directory) {
+        io_path_make_absolute(options->directory, directory); /* The program may call chdir(). */
+    }
+    if (strlen(options->name) >= sizeof profile->name || strchr(options->name, '/') ||
+        directory_bytes + 1 >= sizeof directory) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a profile's name is limited to %zu bytes (no '/'), its directory to %zu",
-                       sizeof profile->name - 1, sizeof profile->directory - 1);
+                       sizeof profile->name - 1, sizeof directory - 2);
     }
     (void)snprintf(profile->name, sizeof profile->name, "%s", options->name);
     (void)snprintf(profile->directory, sizeof profile->directory, "%s", directory);
@@ -210,8 +219,7 @@ enum pyr_err pyr_profile_start(const struct pyr_profile_options *options,
                                struct pyr_profile **ret_profile,
                                struct pyr_error *reterr)
 {
-    struct pyr_profile_options defaults;
-    pyr_profile_options_init(&defaults);
+    const struct pyr_profile_options defaults = {0};
     struct pyr_profile *profile = calloc(1, sizeof *profile);
     struct profile_table *table = profile ? profile_table_create() : nullptr;
     if (!table) {

@@ -160,6 +160,7 @@ bool segment_name_is_log_wide(const char *name, const char *suffix)
         SEGMENT_EPOCH_FILE_NAME,
         SEGMENT_METADATA_FILE_NAME,
         SEGMENT_TABLE_FILE_NAME,
+        SEGMENT_DEFINITION_FILE_NAME,
         SEGMENT_INDEXES_FILE_NAME,
         SEGMENT_DELETED_FILE_NAME,
         SEGMENT_STATE_FILE_NAME,

@@ -75,17 +75,18 @@ enum {
 /* The digest of a log before its first batch. */
 #define SEGMENT_DIGEST_FIRST UINT64_C(0)
 
-#define SEGMENT_EPOCH_FILE_NAME    "leader-epoch-checkpoint"
-#define SEGMENT_METADATA_FILE_NAME "partition.metadata"
-#define SEGMENT_PREPARED_FILE_NAME "next.prepared"
-#define SEGMENT_QUARANTINE_NAME    "quarantine"
-#define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* See partition/cleanup/trash.h. */
-#define SEGMENT_STATE_FILE_NAME    "replica.state" /* See partition/state/state.h. */
-#define SEGMENT_INSTALL_FILE_NAME  "install.state" /* See segment/install.h. */
-#define SEGMENT_FILL_FILE_NAME     "fill.new"      /* See segment/repair/fill_file.h. */
-#define SEGMENT_TABLE_FILE_NAME    "table"         /* See kv/snapshot_format.h. */
-#define SEGMENT_INDEXES_FILE_NAME  "table.indexes" /* See embed/kv_catalog.h. */
-#define SEGMENT_NEW_SUFFIX         ".new"          /* Temporary file, before its atomic rename. */
+#define SEGMENT_EPOCH_FILE_NAME      "leader-epoch-checkpoint"
+#define SEGMENT_METADATA_FILE_NAME   "partition.metadata"
+#define SEGMENT_PREPARED_FILE_NAME   "next.prepared"
+#define SEGMENT_QUARANTINE_NAME      "quarantine"
+#define SEGMENT_DELETED_FILE_NAME    "deleted.state" /* See partition/cleanup/trash.h. */
+#define SEGMENT_STATE_FILE_NAME      "replica.state" /* See partition/state/state.h. */
+#define SEGMENT_INSTALL_FILE_NAME    "install.state" /* See segment/install.h. */
+#define SEGMENT_FILL_FILE_NAME       "fill.new"      /* See segment/repair/fill_file.h. */
+#define SEGMENT_TABLE_FILE_NAME      "table"         /* See kv/snapshot_format.h. */
+#define SEGMENT_DEFINITION_FILE_NAME "definition"    /* See embed/catalog.h. */
+#define SEGMENT_INDEXES_FILE_NAME    "table.indexes" /* Its predecessor in version 0.5.0. */
+#define SEGMENT_NEW_SUFFIX           ".new"          /* Temporary file, before its atomic rename. */
 
 /* The files of one segment. */
 enum segment_kind {

@@ -707,7 +707,7 @@ enum pyr_err sql_inspect_bytecode(struct sql_catalog *catalog,
     }
     if (program.err == PYR_OK && status != SQLITE_DONE) {
         program.err =
-            err_set(reterr, status == SQLITE_NOMEM ? PYR_ERR_NO_MEMORY : PYR_ERR_CLOSED,
+            err_set(reterr, status == SQLITE_NOMEM ? PYR_ERR_NO_MEMORY : PYR_ERR_CANCELED,
                     "cannot check the comparisons of the statement: %s", sqlite3_errstr(status));
     }
     finish_program(&program);

@@ -18,7 +18,7 @@ enum pyr_err sql_error(const struct sql_catalog *catalog, int status, struct pyr
     enum pyr_err err = catalog->err != PYR_OK       ? catalog->err
                        : status == SQLITE_NOMEM     ? PYR_ERR_NO_MEMORY
                        : status == SQLITE_TOOBIG    ? PYR_ERR_TOO_LARGE
-                       : status == SQLITE_INTERRUPT ? PYR_ERR_CLOSED
+                       : status == SQLITE_INTERRUPT ? PYR_ERR_CANCELED
                                                     : PYR_ERR_INVALID;
     return err_set(reterr, err, "%s%s", sqlite3_errmsg(catalog->db),
                    status == SQLITE_AUTH ? ": this session can only run queries, and create views, "

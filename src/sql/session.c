@@ -12,6 +12,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "base/reserved.h"
 #include "base/strbuf.h"
 #include "client/admin/slow_queries.h"
 #include "io/system.h"
@@ -54,6 +55,7 @@ struct pyr_sql {
     bool saw_volatile; /* SQLite has compiled a call, such as random(), that must not be cached. */
     bool has_row_value_view; /* A view may compare a row value with IN. */
     struct result *results;  /* The latest result, followed by the cached ones. */
+    size_t statement_count;
     uint64_t slow_ns;
     struct pyr_sql_profile profile; /* Of the latest statement. */
     struct query_log slow_log;
@@ -374,7 +376,7 @@ static enum pyr_err limit_result(struct pyr_sql *sql,
     catalog->defers_new_fields = false;
     result->is_streamed = true;
     if (!options->on_rows(options->ctx, &part)) {
-        return err_set(reterr, PYR_ERR_CLOSED, "interrupted");
+        return err_set(reterr, PYR_ERR_CANCELED, "interrupted");
     }
     result_restart(result, query);
     return PYR_OK;
@@ -723,6 +725,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     }
     *statement =
         (struct pyr_sql_statement){.sql = sql, .has_row_value_in = sql_has_row_value_in(text)};
+    sql->statement_count++;
     sql->catalog.may_have_row_value_in = statement->has_row_value_in || sql->has_row_value_view;
     sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
@@ -762,6 +765,7 @@ void pyr_sql_finalize(struct pyr_sql_statement *statement)
         (void)sqlite3_finalize(statement->query);
         (void)sqlite3_finalize(statement->plan);
         sql_advisor_clear(&statement->advisor);
+        statement->sql->statement_count--;
         sqlite3_free(statement);
     }
 }
@@ -773,11 +777,6 @@ static int report_progress(void *ctx)
     struct pyr_sql *sql = ctx;
 
     return sql_is_canceled(&sql->catalog);
-}
-
-void pyr_sql_options_init(struct pyr_sql_options *options)
-{
-    *options = (struct pyr_sql_options){.result_bytes_max = RESULT_BYTES_DEFAULT};
 }
 
 static enum pyr_err open_catalog(struct sql_catalog *catalog, struct pyr_error *reterr)
@@ -798,6 +797,9 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
                           struct pyr_sql **ret_sql,
                           struct pyr_error *reterr)
 {
+    if (options) {
+        TRY(RESERVED_CHECK(options, reterr));
+    }
     if (options &&
         (options->result_bytes_max > RESULT_BYTES_MAX || options->level > PYR_LEVEL_QUORUM)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -811,13 +813,17 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
     }
     memset(sql, 0, sizeof *sql);
     sql->slow_ns = SLOW_NS_DEFAULT;
-    pyr_sql_options_init(&sql->options);
-    sql->options = options ? *options : sql->options;
+    if (options) {
+        sql->options = *options;
+    }
+    if (sql->options.result_bytes_max == 0) {
+        sql->options.result_bytes_max = RESULT_BYTES_DEFAULT;
+    }
     sql->catalog.client = client;
     sql->catalog.level = sql->options.level;
     enum pyr_err err = open_catalog(&sql->catalog, reterr);
     if (err != PYR_OK) {
-        pyr_sql_close(sql);
+        IGNORE_ERROR(pyr_sql_close(sql, nullptr), "no statement is left");
         return err;
     }
     sql->catalog.options = &sql->options;
@@ -830,8 +836,14 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
     return PYR_OK;
 }
 
-void pyr_sql_close(struct pyr_sql *sql)
+enum pyr_err pyr_sql_close(struct pyr_sql *sql, struct pyr_error *reterr)
 {
+    if (sql && sql->statement_count > 0) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "cannot close the SQL session while it has statements (%zu); finalize them first",
+            sql->statement_count);
+    }
     if (sql) {
         (void)sqlite3_close(sql->catalog.db);
         for (struct result *next; sql->results; sql->results = next) {
@@ -841,6 +853,7 @@ void pyr_sql_close(struct pyr_sql *sql)
         sql_catalog_deinit(&sql->catalog);
         sqlite3_free(sql);
     }
+    return PYR_OK;
 }
 
 enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,

@@ -13,11 +13,6 @@ static enum pyr_err no_sqlite(struct pyr_error *reterr)
                    "this build of Pyralog has no SQL; install libsqlite3-dev and build it again");
 }
 
-void pyr_sql_options_init(struct pyr_sql_options *options)
-{
-    *options = (struct pyr_sql_options){.level = PYR_LEVEL_LEADER};
-}
-
 enum pyr_err pyr_sql_open([[maybe_unused]] struct pyr_client *client,
                           [[maybe_unused]] const struct pyr_sql_options *options,
                           [[maybe_unused]] struct pyr_sql **ret_sql,
@@ -55,8 +50,10 @@ void pyr_sql_finalize([[maybe_unused]] struct pyr_sql_statement *statement)
 {
 }
 
-void pyr_sql_close([[maybe_unused]] struct pyr_sql *sql)
+enum pyr_err pyr_sql_close([[maybe_unused]] struct pyr_sql *sql,
+                           [[maybe_unused]] struct pyr_error *reterr)
 {
+    return PYR_OK;
 }
 
 enum pyr_err pyr_sql_limit_memory([[maybe_unused]] struct pyr_sql *sql,

@@ -7,6 +7,7 @@
 #include "base/json.h"
 #include "base/strbuf.h"
 #include "client/api.h"
+#include "embed/kv_children.h"
 #include "io/system.h"
 #include "sql/advisor.h"
 #include "sql/fields.h"
@@ -50,7 +51,7 @@ enum pyr_err sql_report_progress(struct sql_catalog *catalog,
     const struct pyr_sql_options *options = catalog->options;
     bool continues = rows % PROGRESS_ROWS != 1 || !options || !options->on_progress ||
                      options->on_progress(options->ctx, rows, rows_estimated);
-    return continues ? PYR_OK : err_set(reterr, PYR_ERR_CLOSED, "interrupted");
+    return continues ? PYR_OK : err_set(reterr, PYR_ERR_CANCELED, "interrupted");
 }
 
 bool sql_is_canceled(void *ctx)
@@ -412,7 +413,7 @@ static int vtab_disconnect(sqlite3_vtab *base)
     *link = vtab->next;
     vtab->catalog->generation++;
     if (vtab->topic) {
-        pyr_kv_close(vtab->kv);
+        IGNORE_ERROR(pyr_kv_close(vtab->kv, nullptr), "a served table buffers no writes");
         client_topic_close(vtab->catalog->client->client, vtab->topic);
     }
     for (int index = 0; index < vtab->column_count; index++) {
@@ -737,6 +738,8 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
     }
     struct sql_note *note = kv ? sql_catalog_note(catalog, name, "", true) : nullptr;
     if (note) {
+        kv_add_child(kv, KV_CHILD_QUERY);
+        kv_remove_child(note->kv, KV_CHILD_QUERY);
         note->kv = kv;
     }
     *registration = (struct registration){catalog, kv};
@@ -830,6 +833,7 @@ void sql_catalog_deinit(struct sql_catalog *catalog)
 {
     for (struct sql_note *next; catalog->notes; catalog->notes = next) {
         next = catalog->notes->next;
+        kv_remove_child(catalog->notes->kv, KV_CHILD_QUERY);
         sqlite3_free(catalog->notes);
     }
     sql_clear_comparisons(catalog);

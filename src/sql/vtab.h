@@ -350,7 +350,7 @@ struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
 /** Forget the scans and the notes of the previous statement. */
 void sql_clear_notes(struct sql_catalog *catalog);
 
-/** Report a row that was read outside SQLite's loop. Returns PYR_ERR_CLOSED to cancel. */
+/** Report a row that was read outside SQLite's loop. Returns PYR_ERR_CANCELED to cancel. */
 enum pyr_err sql_report_progress(struct sql_catalog *catalog,
                                  uint64_t rows,
                                  uint64_t rows_estimated,

@@ -172,6 +172,7 @@ static enum pyr_err write_batch(struct worker *worker,
             change->key_bytes = key_of(op->group, step->key).bytes;
             change->value = value.data;
             change->value_bytes = value.count;
+            change->kind = value.data ? PYR_KV_PUT : PYR_KV_DELETE;
         } else if (step->action == HISTORY_EXISTS) {
             change->condition = PYR_KV_IF_PRESENT;
         } else {
@@ -375,8 +376,7 @@ int main(int argc, char **argv)
     require(pyr_client_open(argv[1], &client_options, &client, &error) == PYR_OK,
             "cannot open a client", error.message);
     for (int level = 0; level <= PYR_LEVEL_QUORUM;) {
-        struct pyr_kv_options options;
-        pyr_kv_options_init(&options);
+        struct pyr_kv_options options = {0};
         options.level = (enum pyr_level)level;
         level +=
             succeeded(pyr_kv_connect(client, argv[2], &options, &handles[level], &error), &error);
@@ -405,7 +405,7 @@ int main(int argc, char **argv)
         pyr_kv_reader_close(workers[number].reader);
     }
     for (int level = 0; level <= PYR_LEVEL_QUORUM; level++) {
-        pyr_kv_close(handles[level]);
+        IGNORE_ERROR(pyr_kv_close(handles[level], nullptr), "the program is done with it");
     }
     pyr_client_close(client);
     return 0;

@@ -44,12 +44,10 @@ static void wait_compacted(void)
  * with @word, and the first record has a key of its own. If @word is "unique", all of them do. */
 static void log_fill(const char *dir, const char *word, bool is_compacted)
 {
-    struct pyr_store_options store;
-    struct pyr_log_options options;
+    struct pyr_store_options store = {0};
+    struct pyr_log_options options = {0};
     struct pyr_log *log = nullptr;
-    pyr_store_options_init(&store);
     store.wal_file_bytes = 1 << 20;
-    pyr_log_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.write_through =
         true; /* One batch per record, so that timing does not shape segments. */
@@ -73,7 +71,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     if (is_compacted) {
         wait_compacted();
     }
-    pyr_log_close(log);
+    CHECK_INT(pyr_log_close(log, nullptr), PYR_OK);
 }
 
 /* Create the store "one" and a copy, "two", in the test's directory. */

@@ -204,10 +204,10 @@ TEST(log_stat, shows_original_name_of_deleted_log)
     struct pyr_store *store = nullptr;
     struct pyr_log *log = nullptr;
     CHECK_INT(pyr_store_open("store", nullptr, &store, nullptr), PYR_OK);
-    CHECK_INT(pyr_store_log(store, topic, 0, nullptr, &log, nullptr), PYR_OK);
-    pyr_log_close(log);
+    CHECK_INT(pyr_store_open_log(store, topic, 0, nullptr, &log, nullptr), PYR_OK);
+    CHECK_INT(pyr_log_close(log, nullptr), PYR_OK);
     CHECK_INT(pyr_store_delete_log(store, topic, 0, nullptr), PYR_OK);
-    pyr_store_close(store);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 
     char wanted[300];
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");

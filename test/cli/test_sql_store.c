@@ -30,6 +30,6 @@ TEST(sql_store, queries_a_store_that_is_in_use)
     CHECK_TEXT(program->out, "key,born\nada,1815\nn\n1\ntable  users\n");
     CHECK_INT(program->status, 0);
     free(program);
-    pyr_kv_close(users);
-    pyr_store_close(store);
+    CHECK_INT(pyr_kv_close(users, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 }

@@ -431,7 +431,7 @@ int main(int argc, char **argv)
     pyr_consumer_close(loop.restless.consumer);
     pyr_producer_close(loop.producer);
     pyr_kv_watch_close(loop.watch);
-    pyr_kv_close(kv);
+    REQUIRE(pyr_kv_close(kv, nullptr) == PYR_OK);
     pyr_client_close(client);
     pyr_client_close(watching);
     return 0;

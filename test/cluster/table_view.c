@@ -34,17 +34,16 @@ int main(int argc, char **argv)
     struct pyr_kv *view = nullptr;
     struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_entry entry;
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
 
-    pyr_kv_options_init(&options);
     options.is_ordered = true;
     bool is_connected = argc >= 3 && pyr_client_open(argv[1], nullptr, &client, &error) == PYR_OK &&
                         pyr_kv_connect(client, argv[2], nullptr, &kv, &error) == PYR_OK;
-    bool is_open =
-        is_connected && argc == 4 &&
-        pyr_kv_open_as_of(kv, strtoll(argv[3], nullptr, 10), &options, &view, &error) == PYR_OK &&
-        pyr_kv_reader_open(view, &reader, &error) == PYR_OK &&
-        pyr_kv_scan(reader, nullptr, &error) == PYR_OK;
+    bool is_open = is_connected && argc == 4 &&
+                   pyr_kv_open_as_of(kv, 0, strtoll(argv[3], nullptr, 10), &options, &view,
+                                     &error) == PYR_OK &&
+                   pyr_kv_reader_open(view, &reader, &error) == PYR_OK &&
+                   pyr_kv_scan(reader, nullptr, &error) == PYR_OK;
     while (is_open && pyr_kv_next(reader, &entry)) {
         (void)printf("%.*s@%" PRId64 " ", (int)entry.key_bytes, (const char *)entry.key,
                      entry.version);
@@ -55,8 +54,9 @@ int main(int argc, char **argv)
         (void)puts(is_open ? "" : error.message);
     }
     pyr_kv_reader_close(reader);
-    pyr_kv_close(view);
-    pyr_kv_close(kv);
+    if (pyr_kv_close(view, nullptr) != PYR_OK || pyr_kv_close(kv, nullptr) != PYR_OK) {
+        return 1;
+    }
     pyr_client_close(client);
     return 0;
 }

@@ -55,7 +55,8 @@ static struct pyr_kv_change write_of(const char *key, const char *value)
     return (struct pyr_kv_change){.key = key,
                                   .key_bytes = strlen(key),
                                   .value = value,
-                                  .value_bytes = value ? strlen(value) : 0};
+                                  .value_bytes = value ? strlen(value) : 0,
+                                  .kind = value ? PYR_KV_PUT : PYR_KV_DELETE};
 }
 
 static struct pyr_receipt put(struct fixture *fixture, const char *key, const char *value)
@@ -421,13 +422,12 @@ static void expect_as_of(struct fixture *fixture,
 {
     struct fixture view = {0};
     uint32_t partition = pyr_kv_partition(fixture->kv, key, strlen(key));
-    OK(pyr_kv_partition_open_as_of(fixture->kv, partition, version, nullptr, &view.kv,
-                                   &fixture->error));
+    OK(pyr_kv_open_as_of(fixture->kv, partition, version, nullptr, &view.kv, &fixture->error));
     OK(pyr_kv_reader_open(view.kv, &view.reader, &fixture->error));
     expect(&view, key, value);
     CHECK_INT(pyr_kv_put(view.kv, "", 0, "", 0, nullptr), PYR_ERR_UNSUPPORTED);
     pyr_kv_reader_close(view.reader);
-    pyr_kv_close(view.kv);
+    CHECK_INT(pyr_kv_close(view.kv, nullptr), PYR_OK);
 }
 
 static void check_views(struct fixture *fixture)
@@ -439,7 +439,7 @@ static void check_views(struct fixture *fixture)
     expect_as_of(fixture, first.offset, "view", nullptr);
     expect_as_of(fixture, first.offset_end, "view", "1");
     expect_as_of(fixture, second.offset_end, "view", "2");
-    CHECK_INT(pyr_kv_partition_open_as_of(fixture->kv, 0, INT32_MAX, nullptr, &view, nullptr),
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, INT32_MAX, nullptr, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
 }
 
@@ -482,7 +482,7 @@ static void churn_log(struct fixture *fixture, int step)
 /* Run on an empty table of one partition with small segments. */
 static void check_compaction(struct fixture *fixture)
 {
-    const struct pyr_kv_change event = {.value = "e", .value_bytes = 1, .is_event = true};
+    const struct pyr_kv_change event = {.value = "e", .value_bytes = 1, .kind = PYR_KV_EVENT};
     struct pyr_receipt done;
     struct pyr_kv *view = nullptr;
     int events = 0;
@@ -503,19 +503,20 @@ static void check_compaction(struct fixture *fixture)
     }
     CHECK_INT(watch_until(fixture, 0, last, &events), PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(watch_until(fixture, before, last, &events), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, before, nullptr, &view, nullptr),
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, before, nullptr, &view, nullptr),
               PYR_ERR_OUT_OF_RANGE);
     expect_as_of(fixture, put(fixture, "late", "1").offset_end, "kept", "1");
 
     /* A watch from PYR_READ_FIRST fails only if a purge overtakes it. */
-    CHECK_INT(pyr_kv_events_done(fixture->kv, INT32_MAX, nullptr), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, INT32_MAX, nullptr), PYR_ERR_OUT_OF_RANGE);
     for (int expected = 2; expected > 0; expected--) {
         while (watch_until(fixture, PYR_READ_FIRST, last, &events) != PYR_OK || events > expected) {
-            OK(pyr_kv_events_done(fixture->kv, expected == 1 ? done.offset : 0, &fixture->error));
+            OK(pyr_kv_events_done(fixture->kv, 0, expected == 1 ? done.offset : 0,
+                                  &fixture->error));
             churn_log(fixture, step++);
         }
         CHECK_INT(events, expected);
-        OK(pyr_kv_events_done(fixture->kv, done.offset, &fixture->error));
+        OK(pyr_kv_events_done(fixture->kv, 0, done.offset, &fixture->error));
     }
 }
 
@@ -604,9 +605,9 @@ static void check_scenarios(struct fixture *fixture)
     check_transaction_snapshots(fixture);
     check_views(fixture);
     struct pyr_kv_stats stat;
-    OK(pyr_kv_partition_stat(fixture->kv, 0, &stat, &fixture->error));
+    OK(pyr_kv_stat(fixture->kv, 0, &stat, &fixture->error));
     CHECK(stat.keys > ROWS / (2 * PARTITIONS));
-    CHECK_INT(pyr_kv_partition_stat(fixture->kv, PARTITIONS, &stat, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_stat(fixture->kv, PARTITIONS, &stat, nullptr), PYR_ERR_INVALID);
 }
 
 TEST(table_api, works_on_an_embedded_table)
@@ -616,8 +617,7 @@ TEST(table_api, works_on_an_embedded_table)
                                        .field = "rank"};
     struct fixture *fixture = &(struct fixture){0};
     struct pyr_store *store = nullptr;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.is_ordered = true;
     options.indexes = &index;
     options.index_count = 1;
@@ -626,12 +626,12 @@ TEST(table_api, works_on_an_embedded_table)
     check_scenarios(fixture);
     check_delete_range(fixture);
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
     options.segment_bytes = SEGMENT_BYTES_MIN;
     OK(pyr_kv_open(store, "small", &options, &fixture->kv, &fixture->error));
     check_compaction(fixture);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(store);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 }
 
 /* -- Served tables only -- */
@@ -660,8 +660,8 @@ static void check_partition_errors(struct fixture *fixture)
               PYR_ERR_NOT_FOUND);
     OK(pyr_topic_create(fixture->client, "plain", nullptr, &fixture->error));
     CHECK_INT(pyr_kv_connect(fixture->client, "plain", nullptr, &other, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, nullptr, &other, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, 0, nullptr, &other, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, 0, nullptr), PYR_ERR_INVALID);
     CHECK_INT(pyr_kv_snapshot(fixture->kv, nullptr), PYR_ERR_UNSUPPORTED);
 
     const int64_t future[PARTITIONS] = {0, INT32_MAX, 0};
@@ -691,7 +691,7 @@ static struct client_partition *prefer_follower(struct fixture *fixture, uint32_
 static uint64_t leader_lookups(struct fixture *fixture, uint32_t partition)
 {
     struct pyr_kv_stats stat;
-    OK(pyr_kv_partition_stat(fixture->kv, partition, &stat, &fixture->error));
+    OK(pyr_kv_stat(fixture->kv, partition, &stat, &fixture->error));
     return stat.hits + stat.misses;
 }
 
@@ -743,8 +743,7 @@ static void check_local_reads(struct fixture *fixture)
 static void check_local_transactions(const struct fixture *users)
 {
     struct fixture *fixture = &(struct fixture){.client = users->client};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.level = PYR_LEVEL_LOCAL;
     OK(pyr_kv_connect(fixture->client, "users", &options, &fixture->kv, &fixture->error));
     uint32_t partition = put(fixture, "local", LONG_VALUE).partition;
@@ -757,7 +756,7 @@ static void check_local_transactions(const struct fixture *users)
         OK(pyr_kv_txn_commit(txn, nullptr, &fixture->error));
         CHECK(leader_lookups(fixture, partition) != lookups);
     }
-    pyr_kv_close(fixture->kv);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
 }
 
 static void check_served_compaction(const struct fixture *users)
@@ -780,7 +779,7 @@ static void check_served_compaction(const struct fixture *users)
          step++) {
         churn_log(fixture, step);
     }
-    pyr_kv_close(fixture->kv);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
 }
 
 static void *increment_until_disrupted(void *arg)
@@ -866,7 +865,8 @@ static void check_oversized_write(struct fixture *fixture)
     static const char key[KV_KEY_BYTES_MAX] = "{big}";
     static struct pyr_kv_change writes[ROWS];
     for (size_t index = 0; index < ROWS; index++) {
-        writes[index] = (struct pyr_kv_change){.key = key, .key_bytes = sizeof key};
+        writes[index] =
+            (struct pyr_kv_change){.key = key, .key_bytes = sizeof key, .kind = PYR_KV_DELETE};
     }
     CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, nullptr, nullptr), PYR_ERR_TOO_LARGE);
 }
@@ -949,7 +949,7 @@ TEST(table_api, works_on_a_served_table)
     fill_rows(fixture, (struct pyr_kv_key[ROWS]){{0}});
     check_deleted_table(fixture, options.dir);
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
     pyr_client_close(fixture->client);
     CHECK(dev_cluster_stop(fixture->cluster));
 }

@@ -51,22 +51,20 @@ static void make_record(int log, int64_t number, struct made *made, struct pyr_r
 static struct pyr_log *log_open(struct pyr_store *store, int log)
 {
     static const char *const topics[] = {"orders", "keys"};
-    struct pyr_log_options options;
+    struct pyr_log_options options = {0};
     struct pyr_log *opened = nullptr;
-    pyr_log_options_init(&options);
     options.segment_bytes = 8 << 10;
     options.is_compacted = log == 1;
     options.compression = PYR_COMPRESSION_LZ4;
-    assert_int_equal(pyr_store_log(store, topics[log], 0, &options, &opened, nullptr), PYR_OK);
+    assert_int_equal(pyr_store_open_log(store, topics[log], 0, &options, &opened, nullptr), PYR_OK);
     return opened;
 }
 
 static struct pyr_store *store_open(const char *dir)
 {
-    struct pyr_store_options options;
+    struct pyr_store_options options = {0};
     struct pyr_store *store = nullptr;
     struct pyr_error error = {0};
-    pyr_store_options_init(&options);
     options.wal_file_bytes = 64 << 10;
     options.wal_files_max = 4;
     options.max_buffer_time_ms = 20;
@@ -152,7 +150,7 @@ static void table_check_and_extend(struct pyr_store *store, int64_t end)
     struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv_stats stat;
 
-    pyr_kv_stat(table, &stat);
+    CHECK_INT(pyr_kv_stat(table, 0, &stat, nullptr), PYR_OK);
     assert_true(stat.snapshot_version >= TABLE_SNAPSHOT_END);
     assert_int_equal(pyr_kv_reader_open(table, &reader, nullptr), PYR_OK);
     for (int64_t number = end - KEYS; number < end; number++) {
@@ -168,7 +166,7 @@ static void table_check_and_extend(struct pyr_store *store, int64_t end)
     }
     pyr_kv_reader_close(reader);
     table_put(table, end, end + 1);
-    pyr_kv_close(table);
+    CHECK_INT(pyr_kv_close(table, nullptr), PYR_OK);
 }
 
 /* -- Creating an archive -- */
@@ -194,10 +192,10 @@ static void dir_make(const char *dir, bool is_killed)
         if (is_killed && half == 1) {
             _exit(0);
         }
-        pyr_kv_close(table);
-        pyr_log_close(logs[0]);
-        pyr_log_close(logs[1]);
-        pyr_store_close(store);
+        CHECK_INT(pyr_kv_close(table, nullptr), PYR_OK);
+        CHECK_INT(pyr_log_close(logs[0], nullptr), PYR_OK);
+        CHECK_INT(pyr_log_close(logs[1], nullptr), PYR_OK);
+        CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
     }
 }
 
@@ -237,12 +235,12 @@ static void verify_and_extend(const char *path, int64_t run_count, bool has_tabl
         records_check(log, index, RECORDS + run_count * MORE);
         records_append(log, index, RECORDS + run_count * MORE, MORE);
         records_check(log, index, RECORDS + (run_count + 1) * MORE);
-        pyr_log_close(log);
+        CHECK_INT(pyr_log_close(log, nullptr), PYR_OK);
     }
     if (has_table) {
         table_check_and_extend(store, TABLE_END + run_count);
     }
-    pyr_store_close(store);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 }
 
 /* Extract @archive, then verify and extend both of its data directories. */

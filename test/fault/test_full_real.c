@@ -64,15 +64,13 @@ static void read_all(struct pyr_log *log, int64_t total)
 
 static struct pyr_log *log_open(const char *path)
 {
-    struct pyr_store_options store;
-    struct pyr_log_options options;
+    struct pyr_store_options store = {0};
+    struct pyr_log_options options = {0};
     struct pyr_log *log = nullptr;
     struct pyr_error error = {0};
-    pyr_store_options_init(&store);
-    pyr_log_options_init(&options);
     store.wal_file_bytes = 256 << 10;
     store.wal_files_max = 4;
-    store.cache_max_size = 1 << 20;
+    store.cache_bytes_max = 1 << 20;
     store.max_buffer_time_ms = 20;
     options.segment_bytes = 1 << 20;
     options.store = &store;
@@ -113,10 +111,10 @@ static void fill_and_recover(const char *dir)
     (void)printf("# then: %s\n", error.message);
     assert_true(total > before);
     (void)printf("# full again after %lld records\n", (long long)total);
-    pyr_log_close(log);
+    CHECK_INT(pyr_log_close(log, nullptr), PYR_OK);
     log = log_open(path);
     read_all(log, total);
-    pyr_log_close(log);
+    CHECK_INT(pyr_log_close(log, nullptr), PYR_OK);
 }
 
 TEST(full, real_file_system_rejects_appends_then_recovers)

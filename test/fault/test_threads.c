@@ -148,20 +148,18 @@ static void shared_open(struct shared *shared)
 
     static const enum pyr_sync policies[LOGS] = {PYR_SYNC_ALWAYS, PYR_SYNC_BATCH, PYR_SYNC_OS,
                                                  PYR_SYNC_OS};
-    struct pyr_store_options options;
-    pyr_store_options_init(&options);
+    struct pyr_store_options options = {0};
     options.wal_file_bytes = 1 << 20;
-    options.cache_max_size = 4 << 20;
+    options.cache_bytes_max = 4 << 20;
     options.max_buffer_time_ms = 50;
     assert_int_equal(pyr_store_open(case_dir(), &options, &shared->store, nullptr), PYR_OK);
     for (int index = 0; index < LOGS; index++) {
-        struct pyr_log_options log_options;
-        pyr_log_options_init(&log_options);
+        struct pyr_log_options log_options = {0};
         log_options.sync = policies[index];
         log_options.write_through = index == 3;
         log_options.segment_bytes = 128 << 10;
-        assert_int_equal(pyr_store_log(shared->store, topics[index], 0, &log_options,
-                                       &shared->logs[index], nullptr),
+        assert_int_equal(pyr_store_open_log(shared->store, topics[index], 0, &log_options,
+                                            &shared->logs[index], nullptr),
                          PYR_OK);
     }
 }
@@ -195,7 +193,7 @@ TEST(threads, of_all_kinds_share_one_store)
         pyr_log_stat(shared.logs[index], &stat);
         assert_int_equal(pyr_log_wait(shared.logs[index], stat.offset_end, DRAINED_MS, nullptr),
                          PYR_OK);
-        pyr_log_close(shared.logs[index]);
+        CHECK_INT(pyr_log_close(shared.logs[index], nullptr), PYR_OK);
     }
-    pyr_store_close(shared.store);
+    CHECK_INT(pyr_store_close(shared.store, nullptr), PYR_OK);
 }

@@ -39,8 +39,8 @@ static int remove_entry(const char *path, const struct stat *, int, struct FTW *
 
 static void table_remove(void)
 {
-    pyr_kv_close(table.kv);
-    pyr_store_close(table.store);
+    IGNORE_ERROR(pyr_kv_close(table.kv, nullptr), "the program is done with it");
+    IGNORE_ERROR(pyr_store_close(table.store, nullptr), "the program is done with it");
     (void)nftw(table.dir, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
 }
 
@@ -69,15 +69,13 @@ static void table_create(void)
         {.name = "by_city", .kind = PYR_KV_INDEX_TEXT, .field = "city"},
         {.name = "by_age", .kind = PYR_KV_INDEX_NUMBER, .field = "age"}};
     const char *parent = getenv("TMPDIR");
-    struct pyr_store_options store;
-    struct pyr_kv_options options;
+    struct pyr_store_options store = {0};
+    struct pyr_kv_options options = {0};
 
-    pyr_store_options_init(&store);
     store.wal_file_bytes = 1 << 20;
     store.wal_files_max = 4;
-    store.cache_max_size = 8 << 20;
+    store.cache_bytes_max = 8 << 20;
     store.backend = PYR_BACKEND_POSIX;
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.indexes = indexes;
@@ -202,6 +200,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     for (int number = 0; number < STATEMENTS_MAX && rest.count > 0; number++) {
         try_line(sql, fuzz_take_until(&rest, '\n'));
     }
-    pyr_sql_close(sql);
+    IGNORE_ERROR(pyr_sql_close(sql, nullptr), "the program is done with it");
     return 0;
 }

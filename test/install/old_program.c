@@ -47,13 +47,11 @@ static void use_log(struct pyr_store *store)
     const struct pyr_record record = {.value = "hello", .value_bytes = 5};
     const struct pyr_repair_options repair_options = {.accept_loss = true};
     struct pyr_log *log = NULL;
-    GUARDED(pyr_log_options, log_options);
+    const struct pyr_log_options log_options = {.segment_bytes = 1 << 20};
     GUARDED(pyr_log_stats, log_stat);
     GUARDED(pyr_repair, repair);
 
-    pyr_log_options_init(&log_options.value);
-    REPORT(log_options);
-    CHECK(pyr_store_log(store, "events", 0, &log_options.value, &log, NULL) == PYR_OK);
+    CHECK(pyr_store_open_log(store, "events", 0, &log_options, &log, NULL) == PYR_OK);
     CHECK(pyr_log_append(log, &record, NULL, NULL) == PYR_OK);
     pyr_log_stat(log, &log_stat.value);
     CHECK(log_stat.value.offset_end == 1);
@@ -61,7 +59,7 @@ static void use_log(struct pyr_store *store)
     CHECK(pyr_log_repair(log, &repair_options, &repair.value, NULL) == PYR_OK);
     CHECK(repair.value.records_lost == 0);
     REPORT(repair);
-    pyr_log_close(log);
+    CHECK(pyr_log_close(log, NULL) == PYR_OK);
 }
 
 static void use_table(struct pyr_store *store)
@@ -71,16 +69,14 @@ static void use_table(struct pyr_store *store)
     struct pyr_kv *kv = NULL;
     struct pyr_kv_reader *reader = NULL;
     struct pyr_kv_entry entry;
-    GUARDED(pyr_kv_options, kv_options);
+    const struct pyr_kv_options kv_options = {.is_ordered = true};
+    const struct pyr_kv_change change = {.key = "b", .key_bytes = 1};
     GUARDED(pyr_kv_info, kv_info);
     GUARDED(pyr_kv_stats, kv_stat);
 
-    pyr_kv_options_init(&kv_options.value);
-    kv_options.value.is_ordered = true;
-    REPORT(kv_options);
-    CHECK(pyr_kv_open(store, "users", &kv_options.value, &kv, NULL) == PYR_OK);
+    CHECK(pyr_kv_open(store, "users", &kv_options, &kv, NULL) == PYR_OK);
     CHECK(pyr_kv_put(kv, "a", 1, "1", 1, NULL) == PYR_OK);
-    CHECK(pyr_kv_put(kv, "b", 1, "2", 1, NULL) == PYR_OK);
+    CHECK(pyr_kv_write(kv, &change, 1, NULL, NULL) == PYR_OK);
     CHECK(pyr_kv_reader_open(kv, &reader, NULL) == PYR_OK);
     pyr_kv_reader_set_options(reader, &read_options);
     CHECK(pyr_kv_scan(reader, &range, NULL) == PYR_OK);
@@ -89,26 +85,23 @@ static void use_table(struct pyr_store *store)
     pyr_kv_describe(kv, &kv_info.value);
     CHECK(kv_info.value.is_ordered);
     REPORT(kv_info);
-    pyr_kv_stat(kv, &kv_stat.value);
+    CHECK(pyr_kv_stat(kv, 0, &kv_stat.value, NULL) == PYR_OK);
     CHECK(kv_stat.value.keys == 2);
     REPORT(kv_stat);
-    pyr_kv_close(kv);
+    CHECK(pyr_kv_close(kv, NULL) == PYR_OK);
 }
 
 static void use_store(const char *path)
 {
     struct pyr_store *store = NULL;
-    GUARDED(pyr_store_options, store_options);
+    const struct pyr_store_options store_options = {.shards = 2};
     GUARDED(pyr_recovery, recovery);
     GUARDED(pyr_store_stats, store_stat);
 
-    pyr_store_options_init(&store_options.value);
-    store_options.value.shards = 2;
-    REPORT(store_options);
-    struct pyr_store_options unknown = store_options.value;
+    struct pyr_store_options unknown = store_options;
     unknown.reserved[1] = 1;
     CHECK(pyr_store_open(path, &unknown, &store, NULL) == PYR_ERR_INVALID);
-    CHECK(pyr_store_open(path, &store_options.value, &store, NULL) == PYR_OK);
+    CHECK(pyr_store_open(path, &store_options, &store, NULL) == PYR_OK);
     pyr_store_recovery(store, &recovery.value);
     REPORT(recovery);
     use_log(store);
@@ -116,7 +109,7 @@ static void use_store(const char *path)
     pyr_store_stat(store, &store_stat.value);
     CHECK(store_stat.value.shards == 2);
     REPORT(store_stat);
-    pyr_store_close(store);
+    CHECK(pyr_store_close(store, NULL) == PYR_OK);
 }
 
 static bool observe(void *ctx, const struct pyr_delivery *delivery)

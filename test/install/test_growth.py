@@ -15,9 +15,9 @@ import harness
 SONAME = "libpyralog.so.1"
 GROWABLE = re.findall(r"^struct pyr_(\w+) \{\n(?:    .*\n)*?    uint64_t reserved\[", HEADER, re.M)
 # The structs of the unstable API, which the old program cannot use.
-UNSTABLE = {"arrow_options"}
-# The library never writes to these structs in the program's memory: the program fills the first three, and the library allocates the last.
-NOT_FILLED = {"repair_options", "kv_range", "kv_read_options", "kv_list"}
+UNSTABLE = {"arrow_options", "profile_options", "sql_options"}
+# The library never writes to these structs in the program's memory: the library allocates the first, and the program fills the others.
+NOT_FILLED = {"kv_names", "repair_options", "kv_range", "kv_read_options", "kv_change", "kv_options", "log_options", "store_options"}
 # The modules that implement the stable API.
 MODULES = ("embed", "client")
 # The start of an initializer or a compound literal of a struct that the library fills.

@@ -66,7 +66,7 @@ def set_range(
     if isinstance(start, datetime):
         options.start_ms = _time_to_c(start)
     if isinstance(end, datetime):
-        options.end_ms = _time_to_c(end)
+        options.end_ms = _time_to_c(end) or -1  # 0 would mean no bound.
     named = {partition for position in (start, end) if isinstance(position, Mapping) for partition in position}
     if partitions is not None:
         numbers = sorted(set(partitions))

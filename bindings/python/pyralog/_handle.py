@@ -127,7 +127,7 @@ class Handle:
                 return result
 
     def flush(self) -> None:
-        """Write what this handle and its descendants have buffered. The C close functions report no errors."""
+        """Write what this handle and its descendants have buffered, and raise any error. Freeing it may happen later."""
         for child in self._children.copy():
             child.flush()
         if self._flush:
@@ -167,7 +167,8 @@ class Handle:
             if not self._is_freeing:
                 self._is_freeing = is_mine = True
                 self._calls[self] = thread
-                free(self._slot[0])
+                # A close that can fail also takes a struct pyr_error. flush() has reported any lost writes.
+                free(self._slot[0], *[ffi.NULL] * (len(ffi.typeof(free).args) - 1))
         finally:
             if is_mine:
                 self._is_freed = True

@@ -45,7 +45,7 @@ class Log(Resource):
     """A log in a store, as returned by Store.log. Thread-safe."""
 
     def __init__(self, store: Resource, topic: bytes, partition: int, options: Any) -> None:
-        super().__init__("log", store, lib.pyr_store_log, topic, partition, options, flush=lib.pyr_log_sync)
+        super().__init__("log", store, lib.pyr_store_open_log, topic, partition, options, flush=lib.pyr_log_sync)
         self._topic, self._partition = topic.decode(), partition
 
     def append(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0) -> Receipt:

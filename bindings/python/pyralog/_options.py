@@ -21,7 +21,8 @@ def encode_name(name: str | os.PathLike[str]) -> bytes:
 def make_options(name: str, values: Mapping[str, Option], keep: list[object]) -> Any:
     """Return the struct `name` with its defaults and `values`. It points into memory that is added to `keep`."""
     options = ffi.new(f"struct {name} *")
-    getattr(lib, f"{name}_init")(options)
+    if set_defaults := getattr(lib, f"{name}_init", None):
+        set_defaults(options)
     _fill(options[0], values, keep)
     keep.append(options)
     return options

@@ -25,16 +25,23 @@ class Store(Resource):
         self._path = os.path.abspath(path)
 
     def log(self, topic: str, partition: int = 0, **options: Option) -> Log:
-        """Open or create a log. `options` are the fields of struct pyr_log_options."""
+        """Open or create a log. `options` are the fields of struct pyr_log_options.
+
+        The store remembers the options of retention and compaction. Changing one takes replace_options=True.
+        """
         keep: list[object] = []
         return Log(self, encode_name(topic), partition, make_options("pyr_log_options", options, keep))
 
     def table(self, name: str, *, indexes: Sequence[Index] | None = None, **options: Option) -> Table:
         """Open or create a table. `options` are the fields of struct pyr_kv_options; is_ordered defaults to True.
 
-        The store remembers the `indexes`. None keeps those of the last call, and a list replaces them.
+        The store remembers the `indexes`, and whether the table is a cache. Changing that takes replace_options=True.
         """
         return Table(self, lib.pyr_kv_open, name, {"is_ordered": True, **options}, indexes)
+
+    def drop_table(self, name: str) -> None:
+        """Delete a table, which must not be open."""
+        self._handle.call(lib.pyr_kv_drop, encode_name(name))
 
     def tables(self) -> list[str]:
         """Return the names of the tables, sorted."""

@@ -281,6 +281,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         for (key, value), write in zip(pairs, writes):
             write.key, write.key_bytes = _key_to_c(key, keep)
             write.value, write.value_bytes = to_c(value, keep)
+            write.kind = lib.PYR_KV_DELETE if value is None else lib.PYR_KV_PUT
         self._handle.call(lib.pyr_kv_write, writes, len(writes), receipt)
         return receipt_from_c(receipt)
 
@@ -376,7 +377,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
 
     def release_events(self, version: int, *, partition: int = 0) -> None:
         """Let compaction remove the published events below `version`. Call this again after a restart."""
-        self._handle.call(lib.pyr_kv_partition_events_done, partition, version)
+        self._handle.call(lib.pyr_kv_events_done, partition, version)
 
     def backup(self, path: str | os.PathLike[str]) -> None:
         """Copy an embedded table into the store at `path`, like Log.backup."""

@@ -45,7 +45,7 @@ class BusyError(Error):
 
 
 class NoMemoryError(Error):
-    """An allocation failed, or the table is full."""
+    """An allocation failed."""
 
     code = "PYR_ERR_NO_MEMORY"
 

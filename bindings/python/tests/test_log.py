@@ -62,8 +62,8 @@ def test_errors_have_the_code_and_message_of_the_library(store):
     [
         ({"sink": "os"}, TypeError, "unknown option 'sink'"),
         ({"sync": "never"}, ValueError, "allowed: always, batch, default, os"),
-        ({"memory_max_size": "1GiB"}, TypeError, "uint64_t"),
-        ({"memory_max_size": -1}, OverflowError, None),
+        ({"memory_bytes_max": "1GiB"}, TypeError, "uint64_t"),
+        ({"memory_bytes_max": -1}, OverflowError, None),
         ({"index_count": 1}, TypeError, "unknown option"),
         ({"indexes": 1}, TypeError, "cannot be set"),
     ],

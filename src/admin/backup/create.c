@@ -528,7 +528,7 @@ static bool may_read_registry(struct creation *creation)
         err = pyr_kv_get_many(reader, &key, 1, &entry, &error);
     }
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
+    IGNORE_ERROR(pyr_kv_close(kv, nullptr), "a served table buffers no writes");
     if (err == PYR_ERR_DENIED) {
         err_wrap(&error, "warning: any schemas are left out, because this needs the permissions to "
                          "read the topic " REGISTRY_TOPIC " and to describe the cluster");

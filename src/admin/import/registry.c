@@ -182,7 +182,7 @@ enum pyr_err import_read_registry(struct pyr_client *api,
         err = scan_registry(reader, map, reterr);
     }
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
+    IGNORE_ERROR(pyr_kv_close(kv, nullptr), "a served table buffers no writes");
     TRY_WRAP(err, reterr, "cannot read this cluster's schema registry");
     return PYR_OK;
 }
@@ -372,7 +372,8 @@ static struct pyr_kv_change write_of(struct bytes key, struct bytes value)
     return (struct pyr_kv_change){.key = key.data,
                                   .key_bytes = key.count,
                                   .value = value.data,
-                                  .value_bytes = value.count};
+                                  .value_bytes = value.count,
+                                  .kind = value.data ? PYR_KV_PUT : PYR_KV_DELETE};
 }
 
 /* Send the collected writes to the schema registry's table, together with its updated next id and
@@ -579,7 +580,7 @@ enum pyr_err import_merge_registry(struct pyr_client *api,
                                         .unused_ids = empty};
         registry_map_init(&attempt.target, api->io);
         err = run_merge_attempt(&attempt, reterr);
-        pyr_kv_close(attempt.kv);
+        IGNORE_ERROR(pyr_kv_close(attempt.kv, nullptr), "a served table buffers no writes");
         outbuf_free(&attempt.writes);
         outbuf_free(&attempt.unused_ids);
         kv_map_clear(&attempt.target);

@@ -77,7 +77,7 @@ static enum pyr_err read_owned_keys(struct cli_session *session,
         err = scan_owned_keys(session->io, reader, account, keys, reterr);
     }
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
+    IGNORE_ERROR(pyr_kv_close(kv, nullptr), "a served table buffers no writes");
     return err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED ? PYR_OK : err;
 }
 

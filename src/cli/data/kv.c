@@ -155,7 +155,7 @@ static enum pyr_err describe_kv_table(struct kv_cli *cli, struct pyr_error *rete
     const struct listing listing = listing_begin(stdout, json, "partitions", columns);
     for (uint32_t number = 0; number < topic->partition_count; number++) {
         struct pyr_kv_stats stat;
-        TRY(pyr_kv_partition_stat(cli->kv, number, &stat, reterr));
+        TRY(pyr_kv_stat(cli->kv, number, &stat, reterr));
         LISTING_ROW(&listing, {.number = number}, {.number = (int64_t)stat.keys},
                     {.number = (int64_t)stat.bytes}, {.number = (int64_t)stat.bytes_max},
                     {.number = stat.version_end}, {.number = stat.snapshot_version},
@@ -276,7 +276,8 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
         const char *value = step > 1 ? cli->operands[index * step + 1] : nullptr;
         writes[index] = (struct pyr_kv_change){.key = cli->operands[index * step],
                                                .value = value,
-                                               .value_bytes = value ? strlen(value) : 0};
+                                               .value_bytes = value ? strlen(value) : 0,
+                                               .kind = value ? PYR_KV_PUT : PYR_KV_DELETE};
     }
     enum pyr_err err = write_changes(cli, writes, count, reterr);
     free(writes);
@@ -540,8 +541,7 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
                          .operands = session->args.operands + 1,
                          .operand_count = session->args.operand_count - 1,
                          .client = session->api};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.level = (enum pyr_level)cli.options.level;
 
     TRY(pyr_kv_connect(cli.client, cli.name, &options, &cli.kv, reterr));
@@ -556,7 +556,7 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
         transactions_note(session->client, cli.name, "blocks writes to its keys");
     }
     pyr_kv_reader_close(cli.reader);
-    pyr_kv_close(cli.kv);
+    IGNORE_ERROR(pyr_kv_close(cli.kv, nullptr), "a served table buffers no writes");
     return err;
 }
 

@@ -529,6 +529,20 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
     return err;
 }
 
+/* Not inlined, because the caller's stack frame is large already. */
+[[gnu::noinline]] static enum pyr_err open_shell_session(struct shell *shell,
+                                                         struct pyr_error *reterr)
+{
+    const struct pyr_sql_options options = {.level = (enum pyr_level)shell->options.level,
+                                            .result_bytes_max =
+                                                (uint64_t)shell->options.result_bytes,
+                                            .cache_bytes_max = (uint64_t)shell->options.cache_bytes,
+                                            .on_progress = on_progress,
+                                            .on_rows = on_rows,
+                                            .ctx = shell};
+    return pyr_sql_open(shell->client, &options, &shell->sql, reterr);
+}
+
 static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *operand = session->args.operands[0];
@@ -537,13 +551,6 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
     struct shell shell = {.options = *(struct sql_options *)session->options,
                           .client = session->api,
                           .is_interactive = !operand && isatty(STDIN_FILENO)};
-    const struct pyr_sql_options options = {.level = (enum pyr_level)shell.options.level,
-                                            .result_bytes_max =
-                                                (uint64_t)shell.options.result_bytes,
-                                            .cache_bytes_max = (uint64_t)shell.options.cache_bytes,
-                                            .on_progress = on_progress,
-                                            .on_rows = on_rows,
-                                            .ctx = &shell};
     struct cli_schemas schemas;
     FILE *in = operand ? fmemopen(bytes_unconst(operand), strlen(operand), "r") : stdin;
 
@@ -554,7 +561,7 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
     (void)sigemptyset(&shell.interrupt);
     enum pyr_err err = store ? sql_store_open(&shell.store, store, reterr) : PYR_OK;
     if (err == PYR_OK) {
-        err = pyr_sql_open(shell.client, &options, &shell.sql, reterr);
+        err = open_shell_session(&shell, reterr);
     }
     if (err != PYR_OK) {
         goto done;
@@ -570,7 +577,7 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
         sql_use_schemas(shell.sql, schemas.decoder->source);
     }
     err = run_input(&shell, in, reterr);
-    pyr_sql_close(shell.sql);
+    IGNORE_ERROR(pyr_sql_close(shell.sql, nullptr), "no statement is left");
     if (!store) {
         cli_schemas_close(&schemas);
     }

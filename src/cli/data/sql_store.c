@@ -40,21 +40,20 @@ static enum pyr_err reload_table(struct sql_store *store,
                                  struct pyr_error *reterr)
 {
     const char *name = store->list->names[index];
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *view = nullptr;
 
-    pyr_kv_options_init(&options);
     options.is_ordered = true;
     /* Leave half of the machine's memory to the program that has the store open. */
-    options.memory_max_size = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize() / 2;
+    options.memory_bytes_max = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize() / 2;
     TRY(pyr_kv_open_read_only(store->path, name, &options, &view, reterr));
 
     enum pyr_err err = pyr_sql_add_table(sql, name, view, reterr);
     if (err != PYR_OK) {
-        pyr_kv_close(view);
+        IGNORE_ERROR(pyr_kv_close(view, nullptr), "a view has no writes");
         return err;
     }
-    pyr_kv_close(store->views[index]);
+    IGNORE_ERROR(pyr_kv_close(store->views[index], nullptr), "a view has no writes");
     store->views[index] = view;
     return PYR_OK;
 }
@@ -75,7 +74,7 @@ enum pyr_err sql_store_load(struct sql_store *store,
 void sql_store_close(struct sql_store *store)
 {
     for (size_t index = 0; store->views && index < store->list->count; index++) {
-        pyr_kv_close(store->views[index]);
+        IGNORE_ERROR(pyr_kv_close(store->views[index], nullptr), "a view has no writes");
     }
     free((void *)store->views);
     pyr_kv_list_free(store->list);

@@ -65,7 +65,7 @@ static void load_system_files(void)
                      "only the files that SQLite opens matter");
     }
     pyr_sql_finalize(statement);
-    pyr_sql_close(sql);
+    IGNORE_ERROR(pyr_sql_close(sql, nullptr), "no statement is left");
 }
 
 /* A worker cannot reach an external schema registry, so the node asks it. */
@@ -163,7 +163,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         err = pyr_sql_execute(statement, parameters, count, &worker->result, reterr);
     }
     pyr_sql_finalize(statement);
-    if (err == PYR_ERR_CLOSED && !on_worker_progress(worker, 0, 0)) {
+    if (err == PYR_ERR_CANCELED && !on_worker_progress(worker, 0, 0)) {
         return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->header.timeout_ms);
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
@@ -201,7 +201,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         json_finish(&json);
     }
     (void)fflush(stdout);
-    pyr_sql_close(worker.sql);
+    IGNORE_ERROR(pyr_sql_close(worker.sql, nullptr), "no statement is left");
     pyr_client_close(worker.client);
     _exit(EXIT_SUCCESS);
 }

@@ -97,6 +97,7 @@ static enum pyr_err repair_store_log(struct cli_session *session,
                                      const char *name,
                                      struct pyr_error *reterr)
 {
+    const struct pyr_log_options options = {.for_repair = true};
     const char *dash = strrchr(name, '-');
     char topic[LOG_NAME_BYTES_MAX];
     struct pyr_log *log = nullptr;
@@ -104,10 +105,10 @@ static enum pyr_err repair_store_log(struct cli_session *session,
     ASSERT(dash);
 
     (void)snprintf(topic, sizeof topic, "%.*s", (int)(dash - name), name);
-    TRY(pyr_store_log(store, topic, (uint32_t)strtoul(dash + 1, nullptr, 10), nullptr, &log,
-                      reterr));
+    TRY(pyr_store_open_log(store, topic, (uint32_t)strtoul(dash + 1, nullptr, 10), &options, &log,
+                           reterr));
     enum pyr_err err = pyr_log_repair(log, session->options, &repair, reterr);
-    pyr_log_close(log);
+    IGNORE_ERROR(pyr_log_close(log, nullptr), "nothing was appended");
 
     print_repair(name, &repair, session->is_json);
     if (err == PYR_OK && !session->is_json) {
@@ -138,7 +139,7 @@ static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error
             session->status = args_fail(session->command, &error);
         }
     }
-    pyr_store_close(store);
+    IGNORE_ERROR(pyr_store_close(store, nullptr), "no log is open");
     free(names.rows);
     return err;
 }

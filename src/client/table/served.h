@@ -221,7 +221,7 @@ enum pyr_err served_stat(struct served_table *table,
                          struct pyr_error *reterr);
 
 /** Declare that the events of @partition below @version have been processed, so that compaction may
- * remove them. @partition must exist. Implements pyr_kv_partition_events_done. */
+ * remove them. @partition must exist. Implements pyr_kv_events_done. */
 enum pyr_err served_events_done(struct served_table *table,
                                 uint32_t partition,
                                 int64_t version,

@@ -116,9 +116,9 @@ static enum pyr_err encode_changes(struct placement *placement,
         uint8_t kind = WIRE_CHANGE_DELETE;
         if (call->sum) {
             kind = WIRE_CHANGE_ADD;
-        } else if (write->is_event) {
+        } else if (write->kind == PYR_KV_EVENT) {
             kind = WIRE_CHANGE_EVENT;
-        } else if (write->value) {
+        } else if (write->kind == PYR_KV_PUT) {
             kind = WIRE_CHANGE_PUT;
         }
         rows[index] = (struct wire_table_change){.kind = kind,
@@ -128,7 +128,7 @@ static enum pyr_err encode_changes(struct placement *placement,
                                                  .ttl_ms = write->ttl_ms,
                                                  .condition = (uint8_t)write->condition,
                                                  .version = write->version};
-        if (!write->is_event) {
+        if (write->kind != PYR_KV_EVENT) {
             TRY(place_key(placement, rows[index].key, reterr));
         }
     }

@@ -460,7 +460,9 @@ void logs_remove(struct shard *shard, struct partition *partition)
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
 {
     if (partition->is_deleting) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "log '%s' was deleted", partition->name);
+        /* A node's clients name the log, but an embedding program holds a handle. */
+        enum pyr_err err = partition->is_replicated ? PYR_ERR_NOT_FOUND : PYR_ERR_CLOSED;
+        return err_set(reterr, err, "log '%s' was deleted", partition->name);
     }
     return PYR_OK;
 }

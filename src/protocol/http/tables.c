@@ -38,7 +38,7 @@ static void table_request_release(void *state)
     struct table_request *table = state;
     pyr_kv_watch_close(table->watch);
     pyr_kv_reader_close(table->reader);
-    pyr_kv_close(table->kv);
+    IGNORE_ERROR(pyr_kv_close(table->kv, nullptr), "a served table buffers no writes");
     cJSON_Delete(table->body);
     free(table);
 }
@@ -85,8 +85,7 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
     table->body = request->state;
     request->state = table;
     request->release = table_request_release;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     reterr->code = PYR_OK;
     table->is_hex = query_choice(request, "encoding", encodings, 2, reterr) == 1;
     table->level = options.level =
@@ -287,6 +286,7 @@ static struct pyr_kv_change change_take(cJSON *object,
         .key_bytes = key.count,
         .value = value.data,
         .value_bytes = value.count,
+        .kind = is_delete ? PYR_KV_DELETE : PYR_KV_PUT,
         .ttl_ms = MAX(ttl_ms, 0),
         .condition =
             version >= 0 ? PYR_KV_IF_VERSION : (enum pyr_kv_condition)(PYR_KV_IF_ABSENT + choice),
@@ -322,7 +322,10 @@ static enum pyr_err delete_key(struct http_request *request, struct pyr_error *r
 {
     struct table_request *table = request->state;
     struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
-    struct pyr_kv_change change = {.key = key.data, .key_bytes = key.bytes, .version = -1};
+    struct pyr_kv_change change = {.key = key.data,
+                                   .key_bytes = key.bytes,
+                                   .kind = PYR_KV_DELETE,
+                                   .version = -1};
     if (request->body.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID, "a DELETE has no body; give if_version in the URL");
     }

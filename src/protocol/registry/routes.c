@@ -203,7 +203,7 @@ static void call_clear(struct registry_call *call)
     const struct reader_budget *budget = call->request->patient_budget;
 
     pyr_kv_reader_close(call->reader);
-    pyr_kv_close(call->kv);
+    IGNORE_ERROR(pyr_kv_close(call->kv, nullptr), "a served table buffers no writes");
     if (call->request->login) {
         client_call_release(call->request->client->client, &call->rights);
     }

@@ -135,6 +135,7 @@ static void add_write(struct registry_call *call,
     write.key_bytes = name.count;
     write.value = region_copy(&call->region, value).data;
     write.value_bytes = value.count;
+    write.kind = value.data ? PYR_KV_PUT : PYR_KV_DELETE;
     outbuf_put(&call->writes, (struct bytes){(const uint8_t *)&write, sizeof write});
 }
 

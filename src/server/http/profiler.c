@@ -64,8 +64,11 @@ void profiler_start(struct profiler *profiler)
         .interval_ms = (uint64_t)config->profile_interval_ms,
         .directory = config->profile_directory,
         .name = name,
-        .retention_ms = (uint64_t)config->profile_retention_ms,
-        .overhead_max_ppm = (uint32_t)config->profile_overhead_max_ppm,
+        .retention_ms =
+            config->profile_retention_ms > 0 ? (uint64_t)config->profile_retention_ms : PYR_FOREVER,
+        .overhead_max_ppm = config->profile_overhead_max_ppm > 0
+                                ? (int32_t)config->profile_overhead_max_ppm
+                                : PYR_OFF,
         .on_export = on_export,
         .ctx = profiler};
     struct pyr_error error;
@@ -103,10 +106,9 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
             return err_set(reterr, PYR_ERR_INVALID, "format must be pprof, svg or collapsed");
         }
     }
-    struct pyr_profile_options options;
-    pyr_profile_options_init(&options);
+    struct pyr_profile_options options = {0};
     int64_t seconds = 10;
-    int64_t hz = options.hz;
+    int64_t hz = 0;
     TRY(http_query_int(request, "seconds", 1, 300, &seconds, reterr));
     TRY(http_query_int(request, "hz", 1, 1000, &hz, reterr));
     options.hz = (uint32_t)hz;

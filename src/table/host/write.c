@@ -87,6 +87,7 @@ static enum pyr_err stage_change(struct table_host *table,
 {
     bool is_event = row->kind == WIRE_CHANGE_EVENT;
     bool has_value = is_event || row->kind == WIRE_CHANGE_PUT;
+    enum pyr_kv_change_kind kind = row->kind == WIRE_CHANGE_DELETE ? PYR_KV_DELETE : PYR_KV_PUT;
     const struct pyr_kv_change change = {.key = is_event ? nullptr : data_of(row->key),
                                          .key_bytes = is_event ? 0 : row->key.count,
                                          .value = has_value ? data_of(row->value) : nullptr,
@@ -94,7 +95,7 @@ static enum pyr_err stage_change(struct table_host *table,
                                          .ttl_ms = row->ttl_ms,
                                          .condition = (enum pyr_kv_condition)row->condition,
                                          .version = row->version,
-                                         .is_event = is_event};
+                                         .kind = is_event ? PYR_KV_EVENT : kind};
 
     if (row->kind > WIRE_CHANGE_EVENT || row->condition > PYR_KV_IF_VERSION) {
         return err_set(reterr, PYR_ERR_INVALID,

@@ -62,7 +62,7 @@ static void apply_write(const struct pyr_kv_change *write)
     if (old) {
         remove_row(index);
     }
-    if (value.data) {
+    if (write->kind == PYR_KV_PUT) {
         memmove(row + 1, row, (table.count - index) * sizeof *row);
         table.count++;
         *row = (struct fake_row){{fuzz_copy(key), key.count},
@@ -110,8 +110,9 @@ enum pyr_err fake_pyr_kv_connect(struct pyr_client *,
     return PYR_OK;
 }
 
-void fake_pyr_kv_close(struct pyr_kv *)
+enum pyr_err fake_pyr_kv_close(struct pyr_kv *, struct pyr_error *)
 {
+    return PYR_OK;
 }
 
 enum pyr_err fake_pyr_kv_reader_open(struct pyr_kv *kv,

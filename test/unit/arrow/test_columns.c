@@ -212,16 +212,14 @@ static void check_table(const char *const *values, bool keeps_errors, const char
     struct pyr_kv *kv = nullptr;
     struct pyr_arrow *arrow = nullptr;
     struct pyr_arrow_reader *reader = nullptr;
-    struct pyr_kv_options kv_options;
-    struct pyr_arrow_options options;
+    struct pyr_kv_options kv_options = {0};
+    struct pyr_arrow_options options = {0};
     struct pyr_error error;
     struct ArrowSchema schema;
     struct ArrowArray batch;
 
-    pyr_kv_options_init(&kv_options);
     kv_options.sync = PYR_SYNC_OS;
     kv_options.is_ordered = true;
-    pyr_arrow_options_init(&options);
     options.keeps_errors = keeps_errors;
     CHECK_INT(pyr_store_open(case_dir(), nullptr, &store, nullptr), PYR_OK);
     CHECK_INT(pyr_kv_open(store, "t", &kv_options, &kv, nullptr), PYR_OK);
@@ -244,9 +242,9 @@ static void check_table(const char *const *values, bool keeps_errors, const char
     CHECK_INT(pyr_arrow_reader_next(reader, &batch, nullptr), err); /* No record is skipped. */
     CHECK(err != PYR_OK || !batch.release);
     pyr_arrow_reader_close(reader);
-    pyr_arrow_close(arrow);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_INT(pyr_arrow_close(arrow, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_close(kv, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 }
 
 TEST(arrow_table, has_a_column_for_each_field_of_its_json)

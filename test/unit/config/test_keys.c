@@ -284,37 +284,6 @@ TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
     }
 }
 
-/* Keeps the two sets of defaults in sync. */
-TEST(config_keys, have_the_defaults_of_the_embedded_log)
-{
-    struct pyr_store_options store;
-    struct pyr_log_options log;
-    pyr_store_options_init(&store);
-    pyr_log_options_init(&log);
-    config_case_init(&one);
-    const struct config *config = &one.loaded.config;
-
-    CHECK_INT(config->node.backend, store.backend);
-    CHECK_INT(config->node.must_exist, store.must_exist);
-    CHECK_INT(config->node.shards, store.shards);
-    CHECK_INT(config->node.delete_grace_ms, store.delete_grace_ms);
-    CHECK_INT(config->node.accept_clock_step, store.accept_clock_step);
-    CHECK_INT(config->node.cache_enabled, store.cache_enabled);
-    CHECK_INT(config->node.max_buffer_time_ms, store.max_buffer_time_ms);
-    CHECK_INT(config->node.scrub_bytes_per_s, store.scrub_bytes_per_s);
-    CHECK_INT(config->node.scrub_interval_ms, store.scrub_interval_ms);
-    CHECK_INT(config->topic.segment_bytes, log.segment_bytes);
-    CHECK_INT(config->node.use_mmap, log.use_mmap);
-    CHECK_INT(config->topic.sync_on_write, log.sync_on_write);
-    CHECK_INT(config->topic.sync, log.sync);
-    CHECK_INT(config->topic.sync_interval_ms, log.sync_interval_ms);
-    CHECK_INT(config->topic.cleanup_policy > 0, log.is_compacted);
-    CHECK_INT(config->topic.compression, log.compression);
-    CHECK_INT(config->topic.segment_ms, log.segment_ms);
-    CHECK_INT(config->topic.retention_ms, log.retention_ms);
-    CHECK_INT(config->topic.retention_bytes, log.retention_bytes);
-}
-
 /* CFG-2: a_b.c and a.b_c would share an environment variable, and a key cannot also be a
  * section. */
 TEST(config_keys, are_unambiguous)

@@ -50,10 +50,10 @@ void embed_store_options(struct pyr_store_options *options)
 {
     const char *backend = getenv("PYRALOG_TEST_BACKEND");
 
-    pyr_store_options_init(options);
+    *options = (struct pyr_store_options){0};
     options->wal_file_bytes = 1 << 20;
     options->wal_files_max = 4;
-    options->cache_max_size = 8 << 20;
+    options->cache_bytes_max = 8 << 20;
     if (backend && strcmp(backend, "posix") == 0) {
         options->backend = PYR_BACKEND_POSIX;
     } else if (backend && strcmp(backend, "uring") == 0) {
@@ -64,7 +64,7 @@ void embed_store_options(struct pyr_store_options *options)
 
 void embed_log_options(struct pyr_log_options *options, enum pyr_sync policy)
 {
-    pyr_log_options_init(options);
+    *options = (struct pyr_log_options){0};
     options->sync = policy;
 }
 
@@ -72,8 +72,7 @@ struct pyr_log *embed_open(const char *dir, const struct pyr_log_options *option
 {
     struct pyr_store_options store_options;
     embed_store_options(&store_options);
-    struct pyr_log_options log_options;
-    pyr_log_options_init(&log_options);
+    struct pyr_log_options log_options = {0};
     if (options) {
         log_options = *options;
     }
@@ -225,8 +224,7 @@ void embed_append_concurrently(struct pyr_log **logs, int count, int threads, in
 
 struct pyr_log *embed_open_numbered(const char *dir, int64_t count)
 {
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.segment_bytes = 64 << 10;
     struct pyr_log *log = embed_open(dir, &options);
     embed_append_numbered(log, 0, count);

@@ -23,6 +23,17 @@
 /** Check that @call returns @expected, and fills @error with that code and a message. */
 #define CHECK_ERR(call, expected, error) embed_check(call, expected, &(error), __FILE__, __LINE__)
 
+/** Close @handle, which is a log, a table or a store, and check that this succeeds. */
+#define CHECK_CLOSE(handle)                                                      \
+    do {                                                                         \
+        struct pyr_error close_error;                                            \
+        CHECK_OK(_Generic(handle,                                                \
+                     struct pyr_log *: pyr_log_close,                            \
+                     struct pyr_kv *: pyr_kv_close,                              \
+                     struct pyr_store *: pyr_store_close)(handle, &close_error), \
+                 close_error);                                                   \
+    } while (0)
+
 /** Implement CHECK_OK and CHECK_ERR. */
 void embed_check(enum pyr_err actual,
                  enum pyr_err expected,

@@ -9,6 +9,8 @@ backend_suites = {'posix': [], 'uring': ['slow']}
 embed_tests = executable('test_embed',
   'test_append.c',
   'test_backup.c',
+  'test_catalog.c',
+  'test_close.c',
   'test_delete.c',
   'test_kv_threads.c',
   'test_metrics.c',

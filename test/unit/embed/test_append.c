@@ -18,8 +18,7 @@
 
 TEST(append, needs_a_key_in_a_compacted_log)
 {
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.is_compacted = true;
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
     const struct pyr_record records[] = {{.key = ""}, {.value = "v", .value_bytes = 1}};
@@ -29,7 +28,7 @@ TEST(append, needs_a_key_in_a_compacted_log)
 
     CHECK(strstr(error.message, "record 1 has no key"));
     CHECK_OK(pyr_log_append(log, &records[0], nullptr, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append, distinguishes_null_from_empty)
@@ -58,7 +57,7 @@ TEST(append, distinguishes_null_from_empty)
     }
 
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append, preserves_headers_and_timestamps)
@@ -96,7 +95,7 @@ TEST(append, preserves_headers_and_timestamps)
     }
     CHECK_BYTES(record.headers[0].value, "\0\xff", 2);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append, uses_the_current_time_for_timestamp_0)
@@ -117,7 +116,7 @@ TEST(append, uses_the_current_time_for_timestamp_0)
     CHECK(record.timestamp_ms >= before.tv_sec * 1000 + before.tv_nsec / 1000000);
     CHECK(record.timestamp_ms <= after.tv_sec * 1000 + after.tv_nsec / 1000000);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* From an empty value to the maximum size, before and after a restart. */
@@ -127,8 +126,7 @@ TEST(append, accepts_records_of_every_length)
     struct pyr_store_options store_options;
     embed_store_options(&store_options);
     store_options.wal_file_bytes = 32 << 20;
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.store = &store_options;
     struct pyr_log *log = embed_open(dir, &options);
     const size_t lengths[] = {0, 1, 61, 4034, 4035, 4096, 65536, 1 << 20, (16 << 20) - 200};
@@ -153,11 +151,11 @@ TEST(append, accepts_records_of_every_length)
             CHECK_INT(memcmp(record.value, data, lengths[index]), 0);
         }
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, &options);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     free(data);
 }
 
@@ -179,7 +177,7 @@ TEST(append, rejects_a_batch_larger_than_a_wal_file)
     CHECK(strstr(error.message, "wal_file_bytes") != nullptr);
     CHECK_OK(pyr_log_append(log, &fits, nullptr, &error), error);
     free(data);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Nothing is appended, and the receipt is not modified. */
@@ -209,7 +207,7 @@ TEST(append, rejects_invalid_records)
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The whole append is rejected, and the log stays usable. */
@@ -241,7 +239,7 @@ TEST(append, rejects_batches_above_the_limit)
     embed_expect_numbered(log, 0, 3);
     free(headers);
     free(data);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Batches -- */
@@ -262,10 +260,10 @@ TEST(append_batch, assigns_consecutive_offsets)
     CHECK_INT(receipt.offset_end, 4);
     embed_append_numbered(log, 4, 1);
     embed_expect_numbered(log, 0, 5);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, nullptr);
     embed_expect_numbered(log, 0, 5);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append_batch, accepts_a_thousand_records)
@@ -286,7 +284,7 @@ TEST(append_batch, accepts_a_thousand_records)
 
     CHECK_INT(receipt.offset_end, COUNT);
     embed_expect_numbered(log, 0, COUNT);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Asynchronous appends -- */
@@ -315,7 +313,7 @@ TEST(append_start, is_durable_after_the_wait)
     CHECK(stat.offset_durable >= COUNT);
     CHECK_INT(stat.offset_committed, COUNT);
     embed_expect_numbered(log, 0, COUNT);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append_start, becomes_durable_without_a_waiter)
@@ -333,7 +331,7 @@ TEST(append_start, becomes_durable_without_a_waiter)
     }
 
     CHECK_INT(stat.offset_durable, 1);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Start @count appends, wait for them, and return the number of WAL entries that they used. */
@@ -369,7 +367,7 @@ TEST(append_start, batches_pending_appends_into_one_flush)
         shared += count_wal_entries(log, COUNT) == 1;
     }
     CHECK(shared >= ROUNDS / 4);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Such a wait would never end. */
@@ -383,7 +381,7 @@ TEST(append_start, wait_rejects_unassigned_offsets)
     CHECK_OK(pyr_log_wait(log, 2, 0, &error), error);
     CHECK_ERR(pyr_log_wait(log, 3, -1, &error), PYR_ERR_OUT_OF_RANGE, error);
     CHECK_OK(pyr_log_sync(log, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 enum { FLOOD_RECORDS = 70, FLOOD_BYTES = 1 << 20 };
@@ -406,7 +404,7 @@ TEST(append_sync, covers_batches_not_yet_in_the_wal)
     struct pyr_store_options store;
     embed_store_options(&store);
     store.wal_file_bytes = 64 << 20; /* Smaller files would be preallocated too quickly. */
-    store.cache_max_size = 256 << 20;
+    store.cache_bytes_max = 256 << 20;
     store.wal_files_max = 256; /* Avoid checkpoints, which would also sync. */
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
@@ -426,7 +424,7 @@ TEST(append_sync, covers_batches_not_yet_in_the_wal)
     }
 
     CHECK_INT(pthread_join(thread, nullptr), 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(append_start, blocks_while_the_cache_is_full)
@@ -452,11 +450,11 @@ TEST(append_start, blocks_while_the_cache_is_full)
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, COUNT);
     CHECK_INT(stat.offset_durable, COUNT);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, nullptr);
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, COUNT);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     free(data);
 }
 
@@ -476,7 +474,7 @@ TEST(receipt, reports_durable_with_sync_always)
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_durable, 1);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The record becomes durable once the sync interval has passed. */
@@ -499,7 +497,7 @@ TEST(receipt, reports_in_memory_with_sync_batch)
         pyr_log_stat(log, &stat);
     }
     CHECK_INT(stat.offset_durable, 1);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(receipt, reports_in_memory_with_sync_os)
@@ -520,7 +518,7 @@ TEST(receipt, reports_in_memory_with_sync_os)
         struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_durable, 1);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -541,7 +539,7 @@ TEST(write_through, works_with_retention_by_time)
         (void)usleep(10000);
         pyr_log_stat(log, &stat);
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Surviving kill -9 under the policies batch and os -- */
@@ -609,7 +607,7 @@ static int64_t count_records_after_kill(struct killed *killed)
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     embed_expect_numbered(log, 0, stat.offset_end);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     return stat.offset_end;
 }
 
@@ -651,9 +649,8 @@ TEST(cache_off, appends_and_reads)
         const char *dir = embed_path(case_dir(), "data");
         struct pyr_store_options store_options;
         embed_store_options(&store_options);
-        store_options.cache_enabled = false;
-        struct pyr_log_options options;
-        pyr_log_options_init(&options);
+        store_options.without_cache = true;
+        struct pyr_log_options options = {0};
         options.sync_on_write = on_write == 1;
         options.store = &store_options;
         struct pyr_log *log = embed_open(dir, &options);
@@ -664,10 +661,10 @@ TEST(cache_off, appends_and_reads)
         struct pyr_log_stats stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes > 0);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, nullptr);
         embed_expect_numbered(log, 0, 20);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -775,10 +772,10 @@ TEST(threads, append_concurrently_with_each_sync_policy)
         CHECK_OK(pyr_log_sync(log, &error), error);
 
         check_order(log, appenders);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, &options);
         check_order(log, appenders);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -804,13 +801,13 @@ TEST(append_if, requires_the_end_of_the_last_data_record)
     CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, nullptr, &error), PYR_ERR_CONDITION,
               error);
     CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, &options);
 
     CHECK_ERR(pyr_log_append_if(log, first.offset_end, &record, 1, nullptr, &error),
               PYR_ERR_CONDITION, error);
     CHECK_OK(pyr_log_append_if(log, second.offset_end, &record, 1, nullptr, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 enum { RACERS = 4, RACES = 200 };
@@ -843,5 +840,5 @@ TEST(append_if, lets_exactly_one_concurrent_append_succeed)
     }
 
     embed_expect_numbered(log, 0, RACES);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }

@@ -25,7 +25,7 @@ static void expect_copy(const char *dir, int64_t first, int64_t end)
     pyr_log_stat(copy, &stat);
     CHECK_INT(stat.offset_first, first);
     embed_expect_numbered(copy, first, end);
-    pyr_log_close(copy);
+    CHECK_CLOSE(copy);
 }
 
 static void *append_many(void *log)
@@ -52,12 +52,12 @@ TEST(backup, follows_a_log_that_grows_and_loses_its_start)
     CHECK_OK(pyr_log_delete_before(log, 110 + CONCURRENT_RECORDS, &error), error);
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
     expect_copy(backup, 110 + CONCURRENT_RECORDS, 150 + CONCURRENT_RECORDS);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 
     log = open_small(embed_path(case_dir(), "other"));
     embed_append_numbered(log, 0, 200 + CONCURRENT_RECORDS);
     CHECK_ERR(pyr_log_backup(log, backup, &error), PYR_ERR_FOREIGN, error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Return the offset of the second record of @log. */
@@ -87,11 +87,10 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
     const char *backup = embed_path(case_dir(), "backup");
     const char *data = embed_path(case_dir(), "data");
     struct pyr_store *store = embed_open_store(data);
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv_reader *reader = nullptr;
     struct pyr_kv *kv = nullptr;
     struct pyr_error error;
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.segment_bytes = 64 << 10;
     CHECK_OK(pyr_kv_open(store, "users", &options, &kv, &error), error);
@@ -100,8 +99,8 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
         CHECK_OK(pyr_kv_put(kv, "hot", 3, value, sizeof value, &error), error);
         CHECK_OK(pyr_log_sync(pyr_kv_log(kv), &error), error);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     store = embed_open_store(data);
     CHECK_OK(pyr_kv_open(store, "users", &options, &kv, &error), error);
     for (int64_t waited_ms = 0; second_offset(pyr_kv_log(kv)) == 1; waited_ms += 10) {
@@ -109,8 +108,8 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
         (void)usleep(10000);
     }
     CHECK_OK(pyr_log_backup(pyr_kv_log(kv), backup, &error), error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 
     store = embed_open_store(backup);
     CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
@@ -120,6 +119,6 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
     expect_key(reader, "hot", ROUNDS);
     expect_key(reader, "new", ROUNDS + 1);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }

@@ -51,7 +51,7 @@ static uint64_t bytes_of_appends(const char *dir, enum pyr_compression compressi
     pyr_reader_close(reader);
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     bool is_tried = compression != PYR_COMPRESSION_NONE;
     CHECK_INT(stat.compress_input_bytes > 0, is_tried);
     CHECK_INT(stat.compress_ns > 0, is_tried);

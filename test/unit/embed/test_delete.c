@@ -18,7 +18,7 @@ TEST(delete_before, moves_the_start_and_frees_segments)
     embed_append_large(log, 100);
     struct pyr_error error;
     CHECK_OK(pyr_log_sync(log, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open_numbered(dir, 0);
     struct pyr_log_stats before;
     pyr_log_stat(log, &before);
@@ -44,11 +44,11 @@ TEST(delete_before, moves_the_start_and_frees_segments)
             CHECK_INT(embed_next_offset(reader), offset);
         }
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open_numbered(dir, 0);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The reader must get an error rather than silently skip ahead. */
@@ -66,7 +66,7 @@ TEST(delete_before, fails_a_reader_of_deleted_records)
     CHECK_OK(pyr_reader_seek(reader, PYR_READ_FIRST, &error), error);
     CHECK_INT(embed_next_offset(reader), 40);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Offsets continue from where they were. */
@@ -81,7 +81,7 @@ TEST(delete_before, may_empty_the_log)
     /* Already deleted, so this is a no-op. */
     CHECK_OK(pyr_log_delete_before(log, 3, &error), error);
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open_numbered(dir, 0);
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
@@ -89,7 +89,7 @@ TEST(delete_before, may_empty_the_log)
     CHECK_INT(stat.offset_end, 10);
     embed_append_numbered(log, 10, 2);
     embed_expect_numbered(log, 10, 12);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Lookup by timestamp -- */
@@ -110,11 +110,11 @@ TEST(find_time, finds_the_first_record_at_or_after)
             CHECK_INT(position.offset, rows[index][1]);
             CHECK(position.segment <= position.offset);
         }
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open_numbered(dir, 0);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Whole logs -- */
@@ -123,7 +123,7 @@ static struct pyr_log *open_orders(struct pyr_store *store)
 {
     struct pyr_log *log = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "orders", 0, nullptr, &log, &error), error);
     return log;
 }
 
@@ -159,15 +159,16 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
 
     CHECK_INT(pthread_join(thread, nullptr), 0);
-    CHECK_INT(waiting.err, PYR_ERR_NOT_FOUND);
+    CHECK_INT(waiting.err, PYR_ERR_CLOSED);
     struct pyr_record record = embed_record("late");
     struct pyr_position position;
-    CHECK_ERR(pyr_log_append(log, &record, nullptr, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_log_append(log, &record, nullptr, &error), PYR_ERR_CLOSED, error);
     CHECK(strstr(error.message, "was deleted"));
-    CHECK_ERR(pyr_log_append_batch(log, &record, 1, nullptr, &error), PYR_ERR_NOT_FOUND, error);
-    CHECK_ERR(pyr_log_find_time(log, 1, &position, &error), PYR_ERR_NOT_FOUND, error);
-    CHECK_ERR(pyr_log_delete_before(log, 10, &error), PYR_ERR_NOT_FOUND, error);
-    CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_log_append_batch(log, &record, 1, nullptr, &error), PYR_ERR_CLOSED, error);
+    CHECK_ERR(pyr_log_find_time(log, 1, &position, &error), PYR_ERR_CLOSED, error);
+    CHECK_ERR(pyr_log_delete_before(log, 10, &error), PYR_ERR_CLOSED, error);
+    CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_CLOSED, error);
+    CHECK_ERR(pyr_reader_seek(reader, 0, &error), PYR_ERR_CLOSED, error);
     CHECK_ERR(pyr_store_delete_log(store, "orders", 0, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_OK(pyr_log_sync(log, &error), error); /* Succeeds, because no record was lost. */
     struct pyr_store_stats stat;
@@ -175,20 +176,20 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     CHECK_INT(stat.logs, 0);
     CHECK_INT(stat.logs_deleted, 1);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 
     for (int start = 0; start < 2; start++) {
         CHECK_OK(pyr_store_restore_log(store, "orders", 0, nullptr, &error), error);
         log = open_orders(store);
         embed_expect_numbered(log, 0, 3000);
         CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
-        pyr_log_close(log);
-        pyr_store_close(store);
+        CHECK_CLOSE(log);
+        CHECK_CLOSE(store);
         store = embed_open_store(dir);
         pyr_store_stat(store, &stat);
         CHECK_INT(stat.logs_deleted, 1);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* A restore must not replace the new log. */
@@ -202,7 +203,7 @@ TEST(delete_log, frees_the_name_for_a_new_log)
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
     struct pyr_log *fresh = open_orders(store);
     embed_append_numbered(fresh, 0, 10);
-    pyr_log_close(log); /* Close the old handle while the new one is open. */
+    CHECK_CLOSE(log); /* Close the old handle while the new one is open. */
 
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, nullptr, &error), PYR_ERR_EXISTS, error);
 
@@ -210,13 +211,13 @@ TEST(delete_log, frees_the_name_for_a_new_log)
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, "12", &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_store_restore_log(store, "none", 0, nullptr, &error), PYR_ERR_NOT_FOUND, error);
     embed_expect_numbered(fresh, 0, 10);
-    pyr_log_close(fresh);
-    pyr_store_close(store);
+    CHECK_CLOSE(fresh);
+    CHECK_CLOSE(store);
     store = embed_open_store(dir);
     fresh = open_orders(store);
     embed_expect_numbered(fresh, 0, 10);
-    pyr_log_close(fresh);
-    pyr_store_close(store);
+    CHECK_CLOSE(fresh);
+    CHECK_CLOSE(store);
 }
 
 /* The directory is removed even if the store is idle. */
@@ -243,10 +244,10 @@ TEST(delete_log, removes_the_dir_after_the_grace_period)
     glob_t found;
     CHECK_INT(glob(embed_path(dir, "orders-0*"), 0, nullptr, &found), GLOB_NOMATCH);
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, nullptr, &error), PYR_ERR_NOT_FOUND, error);
-    pyr_log_close(log);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
     store = embed_open_store(dir);
     pyr_store_stat(store, &stat);
     CHECK_INT(stat.logs, 0);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }

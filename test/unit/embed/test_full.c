@@ -72,7 +72,7 @@ static struct pyr_log *full_open(const struct full *full)
     embed_store_options(&store_options);
     store_options.wal_files_max = full->wal_files_max;
     if (full->is_wal_first) {
-        store_options.cache_max_size = 64 << 20;
+        store_options.cache_bytes_max = 64 << 20;
         store_options.max_buffer_time_ms = 3600 * 1000;
     }
     struct pyr_log_options options;
@@ -125,11 +125,11 @@ static void fill_and_free(void *ctx)
         (void)usleep(1000);
     }
     CHECK_OK(err, error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = full_open(full);
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, appended + 1);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     free(data);
     (void)printf("done\n");
 }
@@ -173,7 +173,7 @@ static void fill_and_close(void *ctx)
     } else {
         CHECK_INT(durable, appended); /* A WAL retry used the remaining space. */
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 
     full->is_wal_first = false;
     for (int start = 0; start < 3; start++) {
@@ -184,7 +184,7 @@ static void fill_and_close(void *ctx)
         pyr_log_stat(log, &stat);
         CHECK(stat.offset_end >= durable);
         CHECK(stat.offset_end <= appended);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
     free(data);
     (void)printf("done\n");
@@ -255,13 +255,13 @@ static void fill_table(void *ctx)
     uint64_t count = atomic_load(&putters[0].count) + atomic_load(&putters[1].count);
     for (int start = 0; start < 2; start++) {
         struct pyr_kv_stats stat;
-        pyr_kv_stat(kv, &stat);
+        CHECK_INT(pyr_kv_stat(kv, 0, &stat, nullptr), PYR_OK);
         CHECK_INT(stat.keys, count);
-        pyr_kv_close(kv);
+        CHECK_CLOSE(kv);
         CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     (void)printf("done\n");
 }
 

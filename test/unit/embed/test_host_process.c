@@ -27,8 +27,7 @@ enum { SIGNALS = 64, LIMITS = RLIM_NLIMITS, TEXT_BYTES = 64 };
 /* Exercise a store: open, append, wait, read, roll segments, sync, delete and close. */
 static void exercise_store(const char *dir)
 {
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.segment_bytes = 64 << 10;
     struct pyr_log *log = embed_open(dir, &options);
     struct pyr_log_stats stat;
@@ -51,7 +50,7 @@ static void exercise_store(const char *dir)
     pyr_reader_close(reader);
     CHECK_OK(pyr_log_sync(log, &error), error);
     CHECK_OK(pyr_log_delete_before(log, receipt.offset_end, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Signals -- */
@@ -98,7 +97,7 @@ TEST(host_process, threads_block_every_signal)
 
     (void)closedir(tasks);
     CHECK(threads > 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(host_process, does_not_change_signal_handlers_or_mask)
@@ -126,7 +125,7 @@ TEST(host_process, does_not_change_signal_handlers_or_mask)
     for (int number = 1; number <= SIGNALS; number++) {
         CHECK_INT(sigismember(&mask_after, number), sigismember(&mask_before, number));
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 static volatile sig_atomic_t interruptions;
@@ -163,7 +162,7 @@ TEST(host_process, tolerates_interrupted_system_calls)
     CHECK_INT(timer_delete(timer), 0);
     CHECK_INT(sigaction(SIGALRM, &before, nullptr), 0);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Process-wide state -- */
@@ -263,7 +262,7 @@ TEST(host_process, closes_its_files_on_exec)
         }
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(host_process, prints_nothing)
@@ -347,18 +346,18 @@ static void try_all(void *ctx)
         pyr_log_sync(forked->log, &error),
         pyr_log_delete_before(forked->log, 1, &error),
         pyr_log_find_time(forked->log, 1, &position, &error),
-        pyr_store_log(forked->store, "other", 0, nullptr, &log, &error),
+        pyr_store_open_log(forked->store, "other", 0, nullptr, &log, &error),
         pyr_reader_open(forked->log, 0, &reader, &error),
         pyr_reader_seek(forked->reader, 0, &error),
         pyr_reader_next(forked->reader, -1, &record, &error),
         pyr_reader_next_bytes(forked->reader, -1, &data, &count, &error),
+        pyr_log_close(forked->log, &error),
+        pyr_store_close(forked->store, &error),
     };
 
     pyr_log_stat(forked->log, &stat);
     (void)pyr_reader_position(forked->reader);
     pyr_reader_close(forked->reader);
-    pyr_log_close(forked->log);
-    pyr_store_close(forked->store);
     for (size_t index = 0; index < sizeof results / sizeof results[0]; index++) {
         (void)printf("%s\n", pyr_err_name(results[index]));
     }
@@ -370,7 +369,7 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     const char *dir = embed_path(case_dir(), "data");
     struct forked forked = {.store = embed_open_store(dir)};
     struct pyr_error error;
-    CHECK_OK(pyr_store_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
+    CHECK_OK(pyr_store_open_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
     embed_append_numbered(forked.log, 0, 5);
     CHECK_OK(pyr_reader_open(forked.log, 0, &forked.reader, &error), error);
     embed_expect(forked.reader, 0, "record 0");
@@ -379,7 +378,7 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     FILE *stream = embed_child(try_all, &forked, &child);
 
     char line[TEXT_BYTES];
-    for (int index = 0; index < 12; index++) {
+    for (int index = 0; index < 14; index++) {
         CHECK(fgets(line, sizeof line, stream) != nullptr);
         CHECK_TEXT(line, "PYR_ERR_FORKED\n");
     }
@@ -389,13 +388,13 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     embed_expect(forked.reader, 1, "record 1");
     embed_expect_numbered(forked.log, 0, 25);
     pyr_reader_close(forked.reader);
-    pyr_log_close(forked.log);
-    pyr_store_close(forked.store);
+    CHECK_CLOSE(forked.log);
+    CHECK_CLOSE(forked.store);
     forked.store = embed_open_store(dir);
-    CHECK_OK(pyr_store_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
+    CHECK_OK(pyr_store_open_log(forked.store, "orders", 0, nullptr, &forked.log, &error), error);
     embed_expect_numbered(forked.log, 0, 25);
-    pyr_log_close(forked.log);
-    pyr_store_close(forked.store);
+    CHECK_CLOSE(forked.log);
+    CHECK_CLOSE(forked.store);
 }
 
 struct hammer {
@@ -422,8 +421,7 @@ static void call_in_child(void *ctx)
     struct pyr_log_stats stat;
     enum pyr_err err = pyr_log_append(hammer->log, &record, nullptr, nullptr);
     pyr_log_stat(hammer->log, &stat);
-    pyr_log_close(hammer->log);
-    _exit(err == PYR_ERR_FORKED ? 0 : 1);
+    _exit(err == PYR_ERR_FORKED && pyr_log_close(hammer->log, nullptr) == PYR_ERR_FORKED ? 0 : 1);
 }
 
 /* If another thread holds the store lock during fork(), the child's copy stays locked forever. No
@@ -460,7 +458,7 @@ TEST(host_process, does_not_deadlock_a_child_forked_during_an_append)
     for (int index = 0; index < 2; index++) {
         CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
-    pyr_log_close(hammer.log);
+    CHECK_CLOSE(hammer.log);
 }
 
 /* -- Resource limits -- */
@@ -510,7 +508,7 @@ static void fill_up(void *ctx)
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, appended + 1);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     free(data);
     (void)printf("done\n");
 }

@@ -32,11 +32,10 @@ struct fixture {
 
 static void open_table(struct fixture *fixture, enum pyr_sync sync)
 {
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = sync;
     options.is_ordered = true;
-    options.memory_max_size = 8 << 20;
+    options.memory_bytes_max = 8 << 20;
     options.segment_bytes = 256 << 10;
     fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "table", &options, &fixture->kv, &fixture->error),
@@ -47,8 +46,8 @@ static void open_table(struct fixture *fixture, enum pyr_sync sync)
 static void close_table(struct fixture *fixture)
 {
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 static struct fixture make_fixture(enum pyr_sync sync)
@@ -102,7 +101,8 @@ static struct pyr_kv_change write_of(const char *key, const char *value)
     return (struct pyr_kv_change){.key = key,
                                   .key_bytes = strlen(key),
                                   .value = value,
-                                  .value_bytes = value ? strlen(value) : 0};
+                                  .value_bytes = value ? strlen(value) : 0,
+                                  .kind = value ? PYR_KV_PUT : PYR_KV_DELETE};
 }
 
 /* -- Writes -- */
@@ -158,6 +158,42 @@ TEST(kv, writes_only_if_the_condition_holds)
 }
 
 /* Each condition sees the earlier changes of the same write. */
+TEST(kv, a_null_value_is_empty_in_every_call)
+{
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    const struct pyr_kv_change put = {.key = "a", .key_bytes = 1};
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_txn *txn = nullptr;
+    struct pyr_kv_entry entry;
+    struct pyr_error error;
+
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
+    CHECK_OK(pyr_kv_put(kv, "a", 1, "old", 3, &error), error);
+    CHECK_OK(pyr_kv_write(kv, &put, 1, nullptr, &error), error);
+    CHECK_OK(pyr_kv_put(kv, "b", 1, nullptr, 0, &error), error);
+    CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
+    pyr_kv_txn_put(txn, "c", 1, nullptr, 0);
+    CHECK_OK(pyr_kv_txn_commit(txn, nullptr, &error), error);
+    CHECK_CLOSE(kv);
+
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
+    CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
+    for (const char *key = "abc"; *key; key++) {
+        CHECK(pyr_kv_txn_get(txn, key, 1, &entry) && entry.value_bytes == 0);
+    }
+    pyr_kv_txn_put(txn, "c", 1, nullptr, 1);
+    CHECK_ERR(pyr_kv_txn_commit(txn, nullptr, &error), PYR_ERR_INVALID, error);
+    const struct pyr_kv_change invalid[] = {{.value_bytes = 1},
+                                            {.value = "v", .value_bytes = 1, .kind = PYR_KV_DELETE},
+                                            {.kind = (enum pyr_kv_change_kind)3},
+                                            {.reserved = {0, 1}}};
+    for (size_t index = 0; index < COUNT_OF(invalid); index++) {
+        CHECK_ERR(pyr_kv_write(kv, &invalid[index], 1, nullptr, &error), PYR_ERR_INVALID, error);
+    }
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
+}
+
 TEST(kv, writes_multiple_changes_atomically)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
@@ -169,8 +205,7 @@ TEST(kv, writes_multiple_changes_atomically)
     expect(&fixture, "from", "0");
     expect(&fixture, "to", "11");
 
-    writes[0].value = "9";
-    writes[0].value_bytes = 1;
+    writes[0] = write_of("from", "9");
     CHECK_ERR(pyr_kv_write(fixture.kv, writes, 4, nullptr, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     CHECK_TEXT(fixture.error.message,
@@ -273,14 +308,14 @@ TEST(kv, deletes_expired_keys)
     struct pyr_kv_stats stat = {.keys = KEYS};
     for (int turn = 0; turn < TURNS_MAX && stat.keys > KEYS / 100 + 1; turn++) {
         put(&fixture, "other", "1");
-        pyr_kv_stat(fixture.kv, &stat);
+        CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
     }
     for (int start = 0; start < 2; start++) {
         CHECK_INT(stat.keys, KEYS / 100 + 1);
         expect(&fixture, "key 100", "value");
         close_table(&fixture);
         open_table(&fixture, PYR_SYNC_OS);
-        pyr_kv_stat(fixture.kv, &stat);
+        CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
     }
     close_table(&fixture);
 }
@@ -302,7 +337,7 @@ TEST(kv, reclaims_expired_values_when_full)
                                             .ttl_ms = 1200000};
         err = pyr_kv_write(fixture.kv, &write, 1, nullptr, &fixture.error);
     }
-    CHECK_INT(err, PYR_ERR_NO_MEMORY);
+    CHECK_INT(err, PYR_ERR_TABLE_FULL);
     embed_skip_half_an_hour(fixture.store);
     for (int number = 0; number < count / 2; number++) {
         CHECK_OK(pyr_kv_put(fixture.kv, &number, sizeof number, value, VALUE_BYTES, &fixture.error),
@@ -333,10 +368,9 @@ TEST(kv, reopens_within_the_same_memory_limit)
     enum { ROUNDS = 40, VALUE_BYTES = 512 << 10 };
 
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
-    options.memory_max_size = 8 << 20;
+    options.memory_bytes_max = 8 << 20;
     options.compression = PYR_COMPRESSION_LZ4;
     struct pyr_kv *kv = nullptr;
     CHECK_OK(pyr_kv_open(fixture.store, "packed", &options, &kv, &fixture.error), fixture.error);
@@ -345,13 +379,13 @@ TEST(kv, reopens_within_the_same_memory_limit)
         CHECK_OK(pyr_kv_put(kv, "large", 5, value, VALUE_BYTES, &fixture.error), fixture.error);
     }
     free(value);
-    pyr_kv_close(kv);
+    CHECK_CLOSE(kv);
     CHECK_OK(pyr_kv_open(fixture.store, "packed", &options, &kv, &fixture.error), fixture.error);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(kv, &stat);
+    CHECK_INT(pyr_kv_stat(kv, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.keys, 1);
     CHECK_INT(stat.version_end, ROUNDS);
-    pyr_kv_close(kv);
+    CHECK_CLOSE(kv);
     close_table(&fixture);
 }
 
@@ -442,10 +476,9 @@ static const struct pyr_kv_index indexes[] = {
 /* Open a second table with the indexes above, and point the fixture's reader at it. */
 static struct pyr_kv *open_indexed(struct fixture *fixture)
 {
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
-    options.memory_max_size = 8 << 20;
+    options.memory_bytes_max = 8 << 20;
     options.indexes = indexes;
     options.index_count = sizeof indexes / sizeof indexes[0];
     struct pyr_kv *kv = nullptr;
@@ -498,12 +531,12 @@ TEST(kv, scans_secondary_indexes)
         expect_scan(&fixture, &range, "fay ");
         pyr_kv_reader_close(fixture.reader);
         fixture.reader = nullptr;
-        pyr_kv_close(kv);
+        CHECK_CLOSE(kv);
         kv = open_indexed(&fixture);
     }
     pyr_kv_reader_close(fixture.reader);
     fixture.reader = nullptr;
-    pyr_kv_close(kv);
+    CHECK_CLOSE(kv);
     close_table(&fixture);
 }
 
@@ -518,8 +551,7 @@ TEST(kv, rejects_invalid_indexes_and_bounds)
         {{.name = "a", .field = "b"}, {.name = "a", .field = "c"}},
     };
     struct pyr_kv *kv = nullptr;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     for (size_t index = 0; index < sizeof invalid / sizeof invalid[0]; index++) {
         options.indexes = invalid[index];
         options.index_count = invalid[index][1].name ? 2 : 1;
@@ -539,7 +571,7 @@ TEST(kv, rejects_invalid_indexes_and_bounds)
     CHECK(!pyr_kv_next(fixture.reader, nullptr));
     pyr_kv_reader_close(fixture.reader);
     fixture.reader = nullptr;
-    pyr_kv_close(kv);
+    CHECK_CLOSE(kv);
     close_table(&fixture);
 }
 
@@ -548,17 +580,17 @@ TEST(kv, rejects_invalid_indexes_and_bounds)
 /* Check that the table had @keys (each followed by a space) at @version. */
 static void expect_as_of(struct fixture *fixture, int64_t version, const char *keys)
 {
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.is_ordered = true;
     struct fixture view = *fixture;
-    CHECK_OK(pyr_kv_open_as_of(fixture->kv, version, &options, &view.kv, &view.error), view.error);
+    CHECK_OK(pyr_kv_open_as_of(fixture->kv, 0, version, &options, &view.kv, &view.error),
+             view.error);
     CHECK_OK(pyr_kv_reader_open(view.kv, &view.reader, &view.error), view.error);
     expect_scan(&view, nullptr, keys);
     CHECK_ERR(pyr_kv_put(view.kv, "x", 1, "", 0, &view.error), PYR_ERR_UNSUPPORTED, view.error);
     CHECK_ERR(pyr_kv_snapshot(view.kv, &view.error), PYR_ERR_UNSUPPORTED, view.error);
     pyr_kv_reader_close(view.reader);
-    pyr_kv_close(view.kv);
+    CHECK_CLOSE(view.kv);
 }
 
 TEST(kv, opens_as_of_each_version)
@@ -574,11 +606,11 @@ TEST(kv, opens_as_of_each_version)
     expect_as_of(&fixture, 3, "a b c ");
     expect_as_of(&fixture, 4, "b c ");
     struct pyr_kv *view = nullptr;
-    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 5, nullptr, &view, &fixture.error),
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 0, 5, nullptr, &view, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
     expect(&fixture, "b", "2");
     CHECK_OK(pyr_log_delete_before(pyr_kv_log(fixture.kv), 1, &fixture.error), fixture.error);
-    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 4, nullptr, &view, &fixture.error),
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 0, 4, nullptr, &view, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
     close_table(&fixture);
 }
@@ -829,7 +861,7 @@ static void expect_reopened(struct fixture *fixture, int64_t version, int round)
     close_table(fixture);
     open_table(fixture, PYR_SYNC_OS);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(fixture->kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture->kv, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.snapshot_version, version);
     for (int number = 0; number < 1000; number++) {
         char key[TEXT_BYTES];

@@ -25,11 +25,11 @@ struct fixture {
 
 static void open_cache(struct fixture *fixture, uint64_t bytes)
 {
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_cache = true;
-    options.memory_max_size = bytes;
+    options.replace_options = true;
+    options.memory_bytes_max = bytes;
     options.cache_hit_percent = fixture->hit_percent;
     fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "cache", &options, &fixture->kv, &fixture->error),
@@ -40,8 +40,8 @@ static void open_cache(struct fixture *fixture, uint64_t bytes)
 static void close_cache(struct fixture *fixture)
 {
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 static void key_of(int number, char key[KEY_BYTES + 1])
@@ -84,19 +84,19 @@ TEST(kv_cache, evicts_cold_keys_to_stay_within_its_limit)
     open_cache(&fixture, CACHE_BYTES);
     fill(&fixture);
     struct pyr_kv_stats before;
-    pyr_kv_stat(fixture.kv, &before);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &before, nullptr), PYR_OK);
     CHECK(before.keys > 2000 && before.keys < COLD / 2);
     CHECK_INT(before.hits, HOT * (COLD / READ_INTERVAL));
     CHECK_INT(before.misses, 0);
     CHECK(before.keys_evicted >= COLD - before.keys && before.evictions_skipped >= HOT);
     CHECK(!has_key(&fixture, HOT + 1));
-    pyr_kv_stat(fixture.kv, &before);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &before, nullptr), PYR_OK);
     CHECK_INT(before.misses, 1);
 
     close_cache(&fixture);
     open_cache(&fixture, CACHE_BYTES);
     struct pyr_kv_stats after;
-    pyr_kv_stat(fixture.kv, &after);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &after, nullptr), PYR_OK);
     CHECK_INT(after.keys, before.keys);
     CHECK(has_key(&fixture, 0) && has_key(&fixture, COLD - 1));
     fill(&fixture);
@@ -112,13 +112,13 @@ TEST(kv_cache, rejects_large_values_and_keeps_the_newest_keys_in_less_memory)
     CHECK_ERR(pyr_kv_put(fixture.kv, "large", 5, large, sizeof large, &fixture.error),
               PYR_ERR_TOO_LARGE, fixture.error);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(fixture.kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.changes_accepted, COLD);
     CHECK_INT(stat.changes_rejected, 1);
     close_cache(&fixture);
 
     open_cache(&fixture, CACHE_BYTES);
-    pyr_kv_stat(fixture.kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
     CHECK(stat.keys * VALUE_BYTES > CACHE_BYTES / 2);
     CHECK(has_key(&fixture, COLD - 1) && !has_key(&fixture, 1));
     put(&fixture, 1);
@@ -128,8 +128,7 @@ TEST(kv_cache, rejects_large_values_and_keeps_the_newest_keys_in_less_memory)
     CHECK(has_key(&fixture, 1) && has_key(&fixture, COLD - 1) && !has_key(&fixture, 2));
 
     const struct pyr_kv_index index = {.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.is_cache = true;
     options.indexes = &index;
     options.index_count = 1;
@@ -144,18 +143,17 @@ TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
     const struct pyr_kv_index index = {.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     const char *dir = case_dir();
     struct fixture fixture = {.store = embed_open_store(dir)};
-    struct pyr_kv_options cache;
-    pyr_kv_options_init(&cache);
+    struct pyr_kv_options cache = {0};
     cache.is_cache = true;
 
     for (size_t index_count = 0; index_count < 2; index_count++) {
-        struct pyr_kv_options options;
-        pyr_kv_options_init(&options);
+        struct pyr_kv_options options = {0};
         options.indexes = &index;
         options.index_count = index_count;
+        options.replace_options = true;
         CHECK_INT(pyr_kv_open(fixture.store, "table", &options, &fixture.kv, nullptr), PYR_OK);
         put(&fixture, 1);
-        pyr_kv_close(fixture.kv);
+        CHECK_CLOSE(fixture.kv);
         CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, nullptr),
                   PYR_ERR_INVALID);
 
@@ -163,14 +161,13 @@ TEST(kv_cache, refuses_a_table_that_is_not_a_cache)
         struct pyr_kv_stats stat;
         CHECK_INT(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, nullptr), PYR_OK);
         pyr_kv_describe(fixture.kv, &info);
-        pyr_kv_stat(fixture.kv, &stat);
+        CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
         CHECK_INT(info.index_count, index_count);
         CHECK_INT(stat.keys, 1);
-        pyr_kv_close(fixture.kv);
+        CHECK_CLOSE(fixture.kv);
     }
 
-    /* Version 0.4.0 wrote no definition. */
-    CHECK_INT(remove(embed_path(dir, "table-0/table.indexes")), 0);
+    cache.replace_options = true;
     CHECK_INT(pyr_kv_open(fixture.store, "table", &cache, &fixture.kv, nullptr), PYR_OK);
     close_cache(&fixture);
 }
@@ -202,9 +199,9 @@ TEST(kv_cache, grows_and_shrinks_to_the_target_hit_rate)
 
     (void)run_lookups(&fixture, &prng, 8000, 100000);
     CHECK(run_lookups(&fixture, &prng, 8000, 10000) > 8700);
-    pyr_kv_stat(fixture.kv, &grown);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &grown, nullptr), PYR_OK);
     (void)run_lookups(&fixture, &prng, HOT, 200000);
-    pyr_kv_stat(fixture.kv, &shrunk);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &shrunk, nullptr), PYR_OK);
 
     CHECK(grown.bytes > limit / 2 && grown.bytes_target < limit);
     CHECK_INT(shrunk.bytes_target, limit / 4);

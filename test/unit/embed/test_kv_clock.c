@@ -26,8 +26,8 @@ TEST(kv, counts_a_ttl_on_the_expiry_clock)
     CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
     embed_skip_half_an_hour(store);
     CHECK_OK(pyr_kv_write(kv, &write, 1, nullptr, &error), error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 
     store = embed_open_store(dir);
     CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
@@ -37,17 +37,16 @@ TEST(kv, counts_a_ttl_on_the_expiry_clock)
     embed_skip_half_an_hour(store);
     CHECK_INT(pyr_kv_get(reader, "k", 1, &entry, nullptr), PYR_ERR_NOT_FOUND);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }
 
 /* Open a table in @store with @count keys, of which those with an odd number expire in a day. */
 static struct pyr_kv *open_filled(struct pyr_store *store, int count)
 {
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *kv = nullptr;
     struct pyr_error error;
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     CHECK_OK(pyr_kv_open(store, "table", &options, &kv, &error), error);
     for (int number = 0; number < count; number++) {
@@ -84,8 +83,8 @@ TEST(kv, reports_an_expiry_to_the_watcher_of_an_idle_table)
     }
     CHECK(kv->lock.acquisitions - sweeps < 30); /* Reading all groups would take 132 sweeps. */
     pyr_kv_watch_close(watch);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }
 
 /* KV-32: no key is missed or deleted early while the table grows, and while TTLs get shorter and
@@ -117,11 +116,11 @@ TEST(kv, deletes_exactly_the_expired_keys)
             live += expires[key] > round + 1;
         }
         struct pyr_kv_stats stat;
-        pyr_kv_stat(kv, &stat);
+        CHECK_INT(pyr_kv_stat(kv, 0, &stat, nullptr), PYR_OK);
         CHECK_INT(stat.keys, live);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }
 
 /* A lease that has expired must not come back as a key that never expires. */
@@ -142,6 +141,6 @@ TEST(kv, fails_a_transaction_whose_lease_has_expired)
         CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr),
                   round == 0 ? PYR_OK : PYR_ERR_CONDITION);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }

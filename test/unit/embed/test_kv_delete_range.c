@@ -30,10 +30,10 @@ struct fixture {
 static void init_fixture(struct fixture *fixture, size_t index_count)
 {
     fixture->dir = case_dir();
-    pyr_kv_options_init(&fixture->options);
+    fixture->options = (struct pyr_kv_options){0};
     fixture->options.sync = PYR_SYNC_OS;
     fixture->options.is_ordered = true;
-    fixture->options.memory_max_size = 16 << 20;
+    fixture->options.memory_bytes_max = 16 << 20;
     fixture->options.indexes = indexes;
     fixture->options.index_count = index_count;
 }
@@ -46,8 +46,8 @@ static void open_table(struct fixture *fixture)
 
 static void close_table(struct fixture *fixture)
 {
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 /* Put the big-endian numbers from 0 to @end as keys, and return how many the table accepts. */
@@ -113,10 +113,10 @@ TEST(kv_delete_range, is_seen_by_indexes_watchers_transactions_and_views)
     CHECK(pyr_kv_txn_get(txn, "\0\0\x05\0", 4, nullptr));
     pyr_kv_txn_put(txn, "other", 5, "", 0);
     CHECK_INT(pyr_kv_txn_commit(txn, nullptr, nullptr), PYR_ERR_CONDITION);
-    OK(pyr_kv_open_as_of(fixture->kv, KEYS, &fixture->options, &view, &fixture->error));
+    OK(pyr_kv_open_as_of(fixture->kv, 0, KEYS, &fixture->options, &view, &fixture->error));
     CHECK_INT(pyr_kv_delete_range(view, nullptr, nullptr, nullptr), PYR_ERR_UNSUPPORTED);
     CHECK_INT(count_keys(view, nullptr), KEYS);
-    pyr_kv_close(view);
+    CHECK_CLOSE(view);
 
     close_table(fixture);
     open_table(fixture);
@@ -150,7 +150,7 @@ TEST(kv_delete_range, can_be_repeated_after_an_error)
     OK(pyr_kv_reader_open(fixture->kv, &reader, &fixture->error));
     (void)pyr_kv_pin(reader);
     CHECK_ERR(pyr_kv_delete_range(fixture->kv, nullptr, nullptr, &fixture->error),
-              PYR_ERR_NO_MEMORY, fixture->error);
+              PYR_ERR_TABLE_FULL, fixture->error);
     pyr_kv_unpin(reader);
     OK(pyr_kv_scan(reader, nullptr, &fixture->error));
     CHECK(pyr_kv_next(reader, &first));
@@ -166,7 +166,7 @@ TEST(kv_delete_range, empties_a_cache)
     struct fixture *fixture = &(struct fixture){0};
     init_fixture(fixture, 0);
     fixture->options.is_cache = true;
-    fixture->options.memory_max_size = 3 << 19;
+    fixture->options.memory_bytes_max = 3 << 19;
     open_table(fixture);
     CHECK_INT(fill(fixture, 100, VALUE_BYTES), 100);
     CHECK_INT(delete_range(fixture, nullptr), 100);

@@ -27,7 +27,7 @@ struct fixture {
 static struct fixture make_fixture(void)
 {
     struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
-    pyr_kv_options_init(&fixture.options);
+    fixture.options = (struct pyr_kv_options){0};
     fixture.options.sync = PYR_SYNC_OS;
     return fixture;
 }
@@ -47,8 +47,8 @@ static void open_table(struct fixture *fixture)
 
 static void close_table(struct fixture *fixture)
 {
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 /* Set the keys from @first to @end to a value that is filled with @fill, one write at a time. */
@@ -81,7 +81,7 @@ static void expect_keys(struct fixture *fixture, int first, int end, uint8_t fil
     struct pyr_kv_reader *reader = nullptr;
     uint8_t value[VALUE_BYTES];
     memset(value, fill, sizeof value);
-    pyr_kv_stat(fixture->kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture->kv, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.keys, end - first);
     CHECK_OK(pyr_kv_reader_open(fixture->kv, &reader, &fixture->error), fixture->error);
     for (int number = first; number < end; number++) {
@@ -193,7 +193,7 @@ SLOW_TEST(kv_disk, keeps_a_requested_snapshot_until_it_is_stale)
         close_table(&fixture);
         open_table(&fixture);
         struct pyr_kv_stats stat;
-        pyr_kv_stat(fixture.kv, &stat);
+        CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
         CHECK_INT(stat.snapshot_version, round < 2 ? LOADED_KEYS : 0);
         put_keys(&fixture, 0, LOADED_KEYS / 6, 1);
     }
@@ -206,7 +206,7 @@ SLOW_TEST(kv_disk, keeps_events_in_an_oversized_log)
     static const uint8_t value[VALUE_BYTES];
     const struct pyr_kv_change event = {.value = value,
                                         .value_bytes = sizeof value,
-                                        .is_event = true};
+                                        .kind = PYR_KV_EVENT};
     struct fixture fixture = make_fixture();
     open_table(&fixture);
     for (int count = 0; count < LOADED_KEYS; count++) {
@@ -311,7 +311,7 @@ TEST(kv_disk, sorts_the_keys_of_a_log)
             CHECK_OK(pyr_kv_put(fixture.kv, key, bytes, "1", 1, &fixture.error), fixture.error);
         }
         expect_ascending_keys(&fixture, counts[round]);
-        pyr_kv_close(fixture.kv);
+        CHECK_CLOSE(fixture.kv);
         CHECK_OK(pyr_kv_open(fixture.store, "table", &fixture.options, &fixture.kv, &fixture.error),
                  fixture.error);
         expect_ascending_keys(&fixture, counts[round]);
@@ -326,7 +326,7 @@ static struct fixture make_large_fixture(enum pyr_sync sync)
     struct fixture fixture = make_fixture();
     fixture.options.sync = sync;
     fixture.options.is_larger_than_memory = true;
-    fixture.options.memory_max_size = 4 * MIB;
+    fixture.options.memory_bytes_max = 4 * MIB;
     fixture.options.segment_bytes = 512 * KIB;
     return fixture;
 }
@@ -438,7 +438,7 @@ TEST(kv_disk, keeps_divided_writes_atomic)
         CHECK_INT(kill(child, SIGKILL), 0);
         CHECK_OK(err, fixture.error);
         CHECK(expect_one_write(view) >= acknowledged);
-        pyr_kv_close(view);
+        CHECK_CLOSE(view);
         while (fgets(line, sizeof line, stream)) {
             acknowledged++;
         }

@@ -35,7 +35,8 @@ static enum pyr_err write_batch(struct full_table *table, uint64_t first, size_t
         writes[index] = (struct pyr_kv_change){.key = keys[index],
                                                .key_bytes = KEY_BYTES,
                                                .value = bytes > 0 ? value : nullptr,
-                                               .value_bytes = bytes};
+                                               .value_bytes = bytes,
+                                               .kind = bytes > 0 ? PYR_KV_PUT : PYR_KV_DELETE};
     }
     return pyr_kv_write(table->kv, writes, BATCH, nullptr, nullptr);
 }
@@ -54,10 +55,10 @@ static void check_reopens(struct full_table *table, const char *name)
 {
     struct pyr_kv_stats before;
     struct pyr_kv_stats after;
-    pyr_kv_stat(table->kv, &before);
-    pyr_kv_close(table->kv);
+    CHECK_INT(pyr_kv_stat(table->kv, 0, &before, nullptr), PYR_OK);
+    CHECK_CLOSE(table->kv);
     open_full(table, name);
-    pyr_kv_stat(table->kv, &after);
+    CHECK_INT(pyr_kv_stat(table->kv, 0, &after, nullptr), PYR_OK);
     CHECK_INT(after.keys, before.keys);
 }
 
@@ -72,10 +73,10 @@ TEST(kv_full, reopens_with_the_same_options)
         char name[32];
         (void)snprintf(name, sizeof name, "table-%d", (int)round);
         struct full_table table = {.store = store};
-        pyr_kv_options_init(&table.options);
+        table.options = (struct pyr_kv_options){0};
         table.options.sync = PYR_SYNC_OS;
         /* In a smaller table, the holes that KV-20 allows can take all that the deletes free. */
-        table.options.memory_max_size = (4 * MIB) + (round * 50 * KIB);
+        table.options.memory_bytes_max = (4 * MIB) + (round * 50 * KIB);
         table.options.is_ordered = round % 4 > 0;
         table.options.indexes = &index;
         table.options.index_count = round % 4 > 1;
@@ -87,28 +88,28 @@ TEST(kv_full, reopens_with_the_same_options)
         for (uint64_t first = 0; first < count; first += (uint64_t)2 * BATCH) {
             CHECK_INT(write_batch(&table, first, 0), PYR_OK);
         }
-        CHECK(fill_up(&table, 300) * 300 > table.options.memory_max_size / 16);
+        CHECK(fill_up(&table, 300) * 300 > table.options.memory_bytes_max / 16);
         check_reopens(&table, name);
         CHECK_INT(pyr_kv_snapshot(table.kv, nullptr), PYR_OK);
         check_reopens(&table, name);
         CHECK_INT(write_batch(&table, BATCH, 0), PYR_OK);
-        pyr_kv_close(table.kv);
+        CHECK_CLOSE(table.kv);
 
-        table.options.memory_max_size /= 8;
+        table.options.memory_bytes_max /= 8;
         struct pyr_error error;
-        CHECK_ERR(pyr_kv_open(store, name, &table.options, &table.kv, &error), PYR_ERR_NO_MEMORY,
+        CHECK_ERR(pyr_kv_open(store, name, &table.options, &table.kv, &error), PYR_ERR_TABLE_FULL,
                   error);
         CHECK(strstr(error.message, " bytes"));
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(kv_full, accepts_smaller_values)
 {
     struct full_table table = {.store = embed_open_store(embed_path(case_dir(), "data"))};
-    pyr_kv_options_init(&table.options);
+    table.options = (struct pyr_kv_options){0};
     table.options.sync = PYR_SYNC_OS;
-    table.options.memory_max_size = 2 * MIB;
+    table.options.memory_bytes_max = 2 * MIB;
     open_full(&table, "table");
     uint64_t count = fill_up(&table, 1000);
     (void)fill_up(&table, 1);
@@ -117,6 +118,6 @@ TEST(kv_full, accepts_smaller_values)
         CHECK_INT(write_batch(&table, first, 500), PYR_OK);
     }
     check_reopens(&table, "table");
-    pyr_kv_close(table.kv);
-    pyr_store_close(table.store);
+    CHECK_CLOSE(table.kv);
+    CHECK_CLOSE(table.store);
 }

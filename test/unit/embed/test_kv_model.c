@@ -275,7 +275,8 @@ static void change(struct run *run, struct prng *prng)
     const struct pyr_kv_change write = {.key = key.data,
                                         .key_bytes = key.bytes,
                                         .value = is_deletion ? nullptr : &run->now,
-                                        .value_bytes = is_deletion ? 0 : sizeof run->now};
+                                        .value_bytes = is_deletion ? 0 : sizeof run->now,
+                                        .kind = is_deletion ? PYR_KV_DELETE : PYR_KV_PUT};
     if (pyr_kv_write(run->kv, &write, 1, nullptr, nullptr) == PYR_OK) {
         run->list.value[at] = is_deletion ? 0 : run->now;
         run->list.written[at] = run->now;
@@ -287,7 +288,7 @@ static bool watch_begin(struct run *run, struct prng *prng)
 {
     const struct pyr_kv_range range = {.prefix = {WATCHED, strlen(WATCHED)}};
     struct pyr_kv_stats stat;
-    pyr_kv_stat(run->kv, &stat);
+    CHECK_INT(pyr_kv_stat(run->kv, 0, &stat, nullptr), PYR_OK);
     run->copy = run->list;
     run->has_prefix = prng_chance(prng, 1, 2);
     enum pyr_err err = pyr_kv_watch_open(run->kv, run->has_prefix ? &range : nullptr,
@@ -424,8 +425,7 @@ static size_t run_steps(struct pyr_store *store,
                         uint64_t fail_at)
 {
     struct run *run = calloc(1, sizeof *run);
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.segment_bytes = 256 << 10;
@@ -448,7 +448,7 @@ static size_t run_steps(struct pyr_store *store,
     }
     pyr_kv_watch_close(run->watch);
     pyr_kv_reader_close(run->reader);
-    pyr_kv_close(run->kv);
+    CHECK_CLOSE(run->kv);
     CHECK_OK(pyr_store_delete_log(store, "model", 0, &error), error);
     free(run);
     return is_good ? count : index - 1;
@@ -502,7 +502,7 @@ TEST(kv_model, transactions_are_serializable)
     for (uint64_t seed = 1; seed <= runs; seed++) {
         check_seed(store, seed, 0);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* A failed allocation is reported by the commit, and changes nothing. */
@@ -515,7 +515,7 @@ TEST(kv_model, transactions_survive_allocation_failures)
     for (uint64_t nth = 1; nth <= allocations; nth += case_step()) {
         check_seed(store, 5, nth);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* Open the table @name, increment a counter, write a snapshot and open a historical view. *@sum is
@@ -523,11 +523,10 @@ TEST(kv_model, transactions_survive_allocation_failures)
 static enum pyr_err open_add_and_snapshot(struct pyr_store *store, const char *name, int64_t *sum)
 {
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 8};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *kv = nullptr;
     struct pyr_kv *view = nullptr;
     int64_t before = *sum;
-    pyr_kv_options_init(&options);
     options.is_ordered = true;
     options.indexes = &index;
     options.index_count = 1;
@@ -536,9 +535,9 @@ static enum pyr_err open_add_and_snapshot(struct pyr_store *store, const char *n
     err = err == PYR_OK ? pyr_kv_add(kv, "sum", 3, 1, sum, nullptr) : err;
     CHECK_INT(*sum, before + (err == PYR_OK));
     err = err == PYR_OK ? pyr_kv_snapshot(kv, nullptr) : err;
-    err = err == PYR_OK ? pyr_kv_open_as_of(kv, *sum, &options, &view, nullptr) : err;
-    pyr_kv_close(view);
-    pyr_kv_close(kv);
+    err = err == PYR_OK ? pyr_kv_open_as_of(kv, 0, *sum, &options, &view, nullptr) : err;
+    CHECK_CLOSE(view);
+    CHECK_CLOSE(kv);
     return err;
 }
 
@@ -566,5 +565,5 @@ TEST(kv_model, open_and_snapshot_survive_allocation_failures)
         allocations = io_testing_allocations(store->io) - before;
     }
     CHECK(failures > 0);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }

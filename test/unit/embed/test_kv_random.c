@@ -286,6 +286,7 @@ static void write_randomly(struct owner *owner)
                                    .key_bytes = name_key(owner, first + index, names[index]),
                                    .value = content.stamp != 0 ? values[index] : nullptr,
                                    .value_bytes = content.bytes,
+                                   .kind = content.stamp != 0 ? PYR_KV_PUT : PYR_KV_DELETE,
                                    .ttl_ms = content.ttl_ms};
     }
     pending->count = count;
@@ -301,7 +302,7 @@ static void write_randomly(struct owner *owner)
     pending->count = 0;
     int64_t bytes = MAX(bytes_before, live_bytes());
     bool is_full = has_put && bytes >= MEMORY_BYTES / 2 && !model->options.is_larger_than_memory;
-    REQUIRE(err == PYR_ERR_NO_MEMORY && (is_full || strstr(error.message, "snapshot")),
+    REQUIRE(err == PYR_ERR_TABLE_FULL && (is_full || strstr(error.message, "snapshot")),
             "%" PRId64 " bytes are live: %s", bytes, error.message);
     model->rejections++;
 }
@@ -331,7 +332,8 @@ static void delete_range(struct pyr_kv_reader *reader, struct owner *owner, int 
         REQUIRE(deleted >= deleted_min && deleted <= deleted_max, "%" PRIu64 " keys from %s",
                 deleted, bounds[0]);
     } else {
-        REQUIRE(err == PYR_ERR_NO_MEMORY && strstr(error.message, "snapshot"), "%s", error.message);
+        REQUIRE(err == PYR_ERR_TABLE_FULL && strstr(error.message, "snapshot"), "%s",
+                error.message);
     }
     take_over_range(reader, owner);
 }
@@ -389,11 +391,10 @@ static void *run_owner(void *ctx)
 
 static struct pyr_kv *open_table(struct pyr_store **ret_store)
 {
-    struct pyr_store_options options;
+    struct pyr_store_options options = {0};
     struct pyr_error error;
     struct pyr_kv *kv = nullptr;
 
-    pyr_store_options_init(&options);
     REQUIRE(pyr_store_open(model->dir, &options, ret_store, &error) == PYR_OK, "%s", error.message);
     REQUIRE(pyr_kv_open(*ret_store, "table", &model->options, &kv, &error) == PYR_OK, "%s",
             error.message);
@@ -474,14 +475,14 @@ static void run_round(struct prng *prng, int round, uint64_t operations_max)
         struct pyr_kv *view = nullptr;
         struct pyr_kv_options options = model->options;
         struct pyr_error error;
-        options.memory_max_size *= options.is_larger_than_memory ? 128 : 4;
+        options.memory_bytes_max *= options.is_larger_than_memory ? 128 : 4;
         options.is_larger_than_memory = false;
         CHECK_OK(pyr_kv_open_read_only(model->dir, "table", &options, &view, &error), error);
         check_table(view);
-        pyr_kv_close(view);
+        CHECK_CLOSE(view);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }
 
 /* The lowest bits of @seed choose the kind of table. */
@@ -493,10 +494,10 @@ static void run_seed(uint64_t seed, int rounds, uint64_t operations_max)
     model = mmap(nullptr, sizeof *model, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(model != MAP_FAILED);
     model->dir = case_dir();
-    pyr_kv_options_init(&model->options);
+    model->options = (struct pyr_kv_options){0};
     model->options.sync = PYR_SYNC_OS;
     model->options.write_through = true;
-    model->options.memory_max_size = MEMORY_BYTES;
+    model->options.memory_bytes_max = MEMORY_BYTES;
     model->options.is_ordered = (seed & 1) != 0;
     model->options.indexes = &index;
     model->options.index_count = (seed & 2) != 0;

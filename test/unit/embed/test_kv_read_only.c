@@ -24,12 +24,12 @@ static struct pyr_kv *open_table(struct pyr_store *store,
                                  const struct pyr_kv_index *indexes,
                                  size_t index_count)
 {
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *kv = nullptr;
 
-    pyr_kv_options_init(&options);
     options.indexes = indexes;
     options.index_count = index_count;
+    options.replace_options = indexes != nullptr;
     CHECK_OK(pyr_kv_open(store, name, &options, &kv, &error), error);
     return kv;
 }
@@ -72,7 +72,7 @@ static void expect_indexes(struct pyr_kv *kv, size_t count)
         CHECK_INT(info.indexes[index].first, known_indexes[index].first);
         CHECK_INT(info.indexes[index].bytes, known_indexes[index].bytes);
     }
-    pyr_kv_close(kv);
+    CHECK_CLOSE(kv);
 }
 
 /* Invert the byte at @position of the file @path. */
@@ -88,7 +88,7 @@ static void damage_byte(const char *path, long position)
 
 /* -- Definitions -- */
 
-TEST(kv_catalog, remembers_indexes_until_others_are_given)
+TEST(kv_catalog, remembers_indexes_until_they_are_replaced)
 {
     const char *dir = embed_path(case_dir(), "store");
     const char *backup = embed_path(case_dir(), "backup");
@@ -96,8 +96,8 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     struct pyr_kv *kv = open_table(store, "users", known_indexes, 2);
     put_text(kv, "ada", "{\"address\":{\"city\":\"London\"}}");
     CHECK_OK(pyr_log_backup(pyr_kv_log(kv), backup, &error), error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 
     store = embed_open_store(dir);
     kv = open_table(store, "users", nullptr, 0);
@@ -112,11 +112,13 @@ TEST(kv_catalog, remembers_indexes_until_others_are_given)
     expect_indexes(open_view(dir), 2);
     expect_indexes(open_view(backup), 2);
 
+    const struct pyr_kv_options others = {.indexes = known_indexes, .index_count = 1};
+    CHECK_ERR(pyr_kv_open(store, "users", &others, &kv, &error), PYR_ERR_INVALID, error);
     expect_indexes(open_table(store, "users", known_indexes, 1), 1);
     expect_indexes(open_table(store, "users", nullptr, 0), 1);
     expect_indexes(open_table(store, "users", known_indexes, 0), 0);
     expect_indexes(open_table(store, "users", nullptr, 0), 0);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
@@ -126,13 +128,13 @@ TEST(kv_catalog, refuses_a_damaged_definition_until_the_indexes_are_given)
     struct pyr_kv *kv = nullptr;
     expect_indexes(open_table(store, "users", known_indexes, 2), 2);
 
-    damage_byte(embed_path(dir, "users-0/table.indexes"), 29);
+    damage_byte(embed_path(dir, "users-0/definition"), 29);
 
     CHECK_ERR(pyr_kv_open(store, "users", nullptr, &kv, &error), PYR_ERR_CORRUPT, error);
-    CHECK(strstr(error.message, "pass the table's indexes"));
+    CHECK(strstr(error.message, "with replace_options"));
     expect_indexes(open_table(store, "users", known_indexes, 2), 2);
     expect_indexes(open_table(store, "users", nullptr, 0), 2);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
@@ -142,11 +144,11 @@ TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
     struct pyr_log *log = nullptr;
     CHECK_ERR(pyr_kv_list(case_dir(), &list, &error), PYR_ERR_NOT_FOUND, error);
     struct pyr_store *store = embed_open_store(dir);
-    pyr_kv_close(open_table(store, "users--old", nullptr, 0));
-    pyr_kv_close(open_table(store, "users", nullptr, 0));
-    pyr_kv_close(open_table(store, "gone", nullptr, 0));
+    CHECK_CLOSE(open_table(store, "users--old", nullptr, 0));
+    CHECK_CLOSE(open_table(store, "users", nullptr, 0));
+    CHECK_CLOSE(open_table(store, "gone", nullptr, 0));
     CHECK_OK(pyr_store_delete_log(store, "gone", 0, &error), error);
-    CHECK_OK(pyr_store_log(store, "events", 0, nullptr, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "events", 0, nullptr, &log, &error), error);
 
     CHECK_OK(pyr_kv_list(dir, &list, &error), error);
 
@@ -154,8 +156,8 @@ TEST(kv_catalog, lists_tables_but_no_logs_or_deleted_tables)
     CHECK_TEXT(list->names[0], "users");
     CHECK_TEXT(list->names[1], "users--old");
     pyr_kv_list_free(list);
-    pyr_log_close(log);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
 }
 
 /* -- Reading a store that is in use -- */
@@ -186,10 +188,10 @@ TEST(kv_read_only, sees_the_writes_before_it_and_cannot_write)
     CHECK(!has_key(view, "alan") && !has_key(view, "short"));
     CHECK_ERR(pyr_kv_put(view, "a", 1, "b", 1, &error), PYR_ERR_UNSUPPORTED, error);
     CHECK_ERR(pyr_kv_watch_open(view, nullptr, 0, &watch, &error), PYR_ERR_UNSUPPORTED, error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     CHECK(has_key(view, "ada"));
-    pyr_kv_close(view);
+    CHECK_CLOSE(view);
 }
 
 TEST(kv_read_only, reports_a_damaged_segment)
@@ -198,8 +200,8 @@ TEST(kv_read_only, reports_a_damaged_segment)
     struct pyr_store *store = embed_open_store(dir);
     struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
     put_text(kv, "ada", "1815");
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 
     damage_byte(embed_path(dir, "users-0/00000000000000000000.log"), 66);
 
@@ -211,17 +213,16 @@ static const char *make_segments(const char *dir)
 {
     static const char value[3000];
     struct pyr_store *store = embed_open_store(dir);
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *kv = nullptr;
 
-    pyr_kv_options_init(&options);
     options.segment_bytes = 4096;
     CHECK_OK(pyr_kv_open(store, "users", &options, &kv, &error), error);
     for (int key = 0; key < 4; key++) {
         CHECK_OK(pyr_kv_put(kv, &key, sizeof key, value, sizeof value, &error), error);
     }
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     return embed_path(dir, "users-0/00000000000000000000.log");
 }
 
@@ -231,7 +232,7 @@ SLOW_TEST(kv_read_only, reports_an_older_segment_that_is_damaged_empty_or_missin
     const char *dir = case_dir();
     const char *path = make_segments(dir);
     struct pyr_kv *view = nullptr;
-    pyr_kv_close(open_view(dir));
+    CHECK_CLOSE(open_view(dir));
 
     damage_byte(path, 66);
     CHECK_ERR(pyr_kv_open_read_only(dir, "users", nullptr, &view, &error), PYR_ERR_CORRUPT, error);
@@ -255,13 +256,13 @@ SLOW_TEST(kv_read_only, reads_a_batch_that_is_larger_than_one_read)
     struct pyr_kv *kv = open_table(store, "users", nullptr, 0);
     CHECK_OK(pyr_kv_put(kv, "large", 5, value, sizeof value, &error), error);
     put_text(kv, "ada", "1815");
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 
     struct pyr_kv *view = open_view(dir);
 
     CHECK(has_key(view, "large") && has_key(view, "ada"));
-    pyr_kv_close(view);
+    CHECK_CLOSE(view);
 }
 
 enum { WINDOW = 50, PADDING_BYTES = 3000, LARGE_BYTES = 300000, LARGE_EVERY = 64 };
@@ -283,7 +284,7 @@ static void *write_window(void *ctx)
         size_t bytes = step % LARGE_EVERY == 0 ? LARGE_BYTES : PADDING_BYTES;
         const struct pyr_kv_change writes[] = {
             {.key = &step, .key_bytes = sizeof step, .value = value, .value_bytes = bytes},
-            {.key = &old, .key_bytes = sizeof old},
+            {.key = &old, .key_bytes = sizeof old, .kind = PYR_KV_DELETE},
             {.key = "last", .key_bytes = 4, .value = &step, .value_bytes = sizeof step}};
         CHECK_INT(pyr_kv_write(writer->kv, writes, 3, nullptr, nullptr), PYR_OK);
         writer->acknowledged = step;
@@ -321,9 +322,8 @@ static void read_beside_writer(int64_t steps)
     const char *dir = case_dir();
     struct pyr_store *store = embed_open_store(dir);
     struct window_writer writer = {0};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     pthread_t thread;
-    pyr_kv_options_init(&options);
     options.segment_bytes = 1 << 20;
     CHECK_OK(pyr_kv_open(store, "users", &options, &writer.kv, &error), error);
     CHECK_INT(pthread_create(&thread, nullptr, write_window, &writer), 0);
@@ -332,13 +332,13 @@ static void read_beside_writer(int64_t steps)
         step = writer.acknowledged;
         struct pyr_kv *view = open_view(dir);
         expect_window(view, step);
-        pyr_kv_close(view);
+        CHECK_CLOSE(view);
     }
 
     writer.is_stopping = true;
     CHECK_INT(pthread_join(thread, nullptr), 0);
-    pyr_kv_close(writer.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(writer.kv);
+    CHECK_CLOSE(store);
 }
 
 TEST(kv_read_only, is_one_moment_of_a_table_that_is_being_written)

@@ -82,16 +82,16 @@ SLOW_TEST(kv, supports_concurrent_writers_readers_and_snapshots)
         CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
     CHECK_INT(atomic_load(&shared.errors), 0);
-    pyr_kv_close(shared.kv);
+    CHECK_CLOSE(shared.kv);
     CHECK_OK(pyr_kv_open(store, "table", nullptr, &shared.kv, &error), error);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(shared.kv, &stat);
+    CHECK_INT(pyr_kv_stat(shared.kv, 0, &stat, nullptr), PYR_OK);
     CHECK(stat.snapshot_version > 0);
     int64_t sum = 0;
     CHECK_OK(pyr_kv_add(shared.kv, "sum", 3, 0, &sum, &error), error);
     CHECK_INT(sum, ADDERS * ADDS);
-    pyr_kv_close(shared.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(shared.kv);
+    CHECK_CLOSE(store);
 }
 
 static void *increment_loop(void *ctx)
@@ -129,8 +129,8 @@ TEST(kv, makes_watched_changes_visible_to_readers)
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_watch_close(watch);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(shared.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(shared.kv);
+    CHECK_CLOSE(store);
 }
 
 enum { MOVERS = 50, SCANS = 100 };
@@ -156,8 +156,7 @@ TEST(kv, scans_an_index_during_writes)
     struct pyr_error error;
     struct pyr_kv_reader *reader = nullptr;
     const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.indexes = &by_value;
     options.index_count = 1;
@@ -186,8 +185,8 @@ TEST(kv, scans_an_index_during_writes)
     CHECK_INT(pthread_join(mover, nullptr), 0);
     CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(shared.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(shared.kv);
+    CHECK_CLOSE(store);
 }
 
 /* -- Locks -- */
@@ -268,10 +267,9 @@ TEST(kv, reads_without_the_locks_of_writers)
     const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct shared shared = {.kv = nullptr};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_error error;
     pthread_t threads[THREADS];
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.indexes = &by_value;
@@ -293,8 +291,8 @@ TEST(kv, reads_without_the_locks_of_writers)
         }
         join_threads(threads, &shared);
     }
-    pyr_kv_close(shared.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(shared.kv);
+    CHECK_CLOSE(store);
 }
 
 /* A thread that writes the keys from `next` to `end` into its own table. */
@@ -349,9 +347,8 @@ TEST(kv, writes_to_different_tables_in_parallel)
     static const char *const names[THREADS] = {"a", "b", "c", "d", "e", "f"};
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct table_writer writers[THREADS] = {{.kv = nullptr}};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_error error;
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_BATCH;
     options.sync_interval_ms = 10 * HANG_TIMEOUT_MS;
     for (int index = 0; index < THREADS; index++) {
@@ -372,14 +369,14 @@ TEST(kv, writes_to_different_tables_in_parallel)
     run_writers(writers, 2 * KEYS, THREADS);
     for (int index = 0; index < THREADS; index++) {
         struct pyr_kv_stats stat;
-        pyr_kv_close(writers[index].kv);
+        CHECK_CLOSE(writers[index].kv);
         CHECK_OK(pyr_kv_open(store, names[index], &options, &writers[index].kv, &error), error);
-        pyr_kv_stat(writers[index].kv, &stat);
+        CHECK_INT(pyr_kv_stat(writers[index].kv, 0, &stat, nullptr), PYR_OK);
         CHECK_INT(stat.keys, 2 * KEYS);
         CHECK_INT(stat.version_end, 2 * KEYS);
-        pyr_kv_close(writers[index].kv);
+        CHECK_CLOSE(writers[index].kv);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* -- Caches -- */
@@ -413,11 +410,10 @@ TEST(kv, evicts_safely_with_concurrent_readers)
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct shared shared = {.kv = nullptr};
     struct pyr_error error;
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_cache = true;
-    options.memory_max_size = 2 << 20;
+    options.memory_bytes_max = 2 << 20;
     CHECK_OK(pyr_kv_open(store, "cache", &options, &shared.kv, &error), error);
     atomic_init(&shared.left, 1);
     pthread_t threads[2];
@@ -435,8 +431,8 @@ TEST(kv, evicts_safely_with_concurrent_readers)
     }
     CHECK_INT(atomic_load(&shared.errors), 0);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(shared.kv, &stat);
+    CHECK_INT(pyr_kv_stat(shared.kv, 0, &stat, nullptr), PYR_OK);
     CHECK(stat.keys_evicted > CACHED_KEYS / 2);
-    pyr_kv_close(shared.kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(shared.kv);
+    CHECK_CLOSE(store);
 }

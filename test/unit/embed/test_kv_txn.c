@@ -31,8 +31,7 @@ static void put(struct fixture *fixture, const char *key, const char *value)
 static struct fixture make_fixture(bool is_ordered)
 {
     struct fixture fixture = {.store = embed_open_store(embed_path(case_dir(), "data"))};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_ordered = is_ordered;
     CHECK_OK(pyr_kv_open(fixture.store, "table", &options, &fixture.kv, &fixture.error),
@@ -44,8 +43,8 @@ static struct fixture make_fixture(bool is_ordered)
 
 static void close_fixture(struct fixture *fixture)
 {
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 static struct pyr_kv_txn *begin(struct fixture *fixture)
@@ -291,14 +290,14 @@ TEST(kv_txn, commits_events_atomically_with_changes)
     CHECK_ERR(pyr_kv_watch_next(watch, 0, &change, &fixture.error), PYR_ERR_TIMEOUT, fixture.error);
     pyr_kv_watch_close(watch);
 
-    struct pyr_kv_change invalid = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
+    struct pyr_kv_change invalid = {.key = "x", .key_bytes = 1, .value = "", .kind = PYR_KV_EVENT};
     CHECK_ERR(pyr_kv_write(fixture.kv, &invalid, 1, nullptr, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
-    pyr_kv_close(fixture.kv);
+    CHECK_CLOSE(fixture.kv);
     CHECK_OK(pyr_kv_open(fixture.store, "table", nullptr, &fixture.kv, &fixture.error),
              fixture.error);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(fixture.kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture.kv, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.keys, 2);
     close_fixture(&fixture);
 }
@@ -309,8 +308,7 @@ TEST(kv_txn, compacts_away_released_events)
     enum { EVENTS = 200, EVENT_BYTES = 1000, ROUNDS = 40 };
 
     static const char value[EVENT_BYTES];
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.segment_bytes = 64 << 10;
     struct fixture fixture = {.store = embed_open_store(embed_path(case_dir(), "data"))};
@@ -324,14 +322,14 @@ TEST(kv_txn, compacts_away_released_events)
         for (int index = 0; index < EVENTS; index++) {
             events[index] = (struct pyr_kv_change){.value = value,
                                                    .value_bytes = sizeof value,
-                                                   .is_event = true};
+                                                   .kind = PYR_KV_EVENT};
         }
         CHECK_OK(pyr_kv_write(fixture.kv, events, EVENTS, &receipt, &fixture.error), fixture.error);
-        CHECK_OK(pyr_kv_events_done(fixture.kv, receipt.offset, &fixture.error), fixture.error);
+        CHECK_OK(pyr_kv_events_done(fixture.kv, 0, receipt.offset, &fixture.error), fixture.error);
         embed_trigger_cleanup(fixture.kv);
         (void)usleep(2000);
     }
-    CHECK_ERR(pyr_kv_events_done(fixture.kv, receipt.offset_end + 1, &fixture.error),
+    CHECK_ERR(pyr_kv_events_done(fixture.kv, 0, receipt.offset_end + 1, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
     int attempts = 0;
     do { /* Wait for the last compactions. */

@@ -28,16 +28,16 @@ static void open_table(struct fixture *fixture)
     const struct pyr_kv_index index = {.name = "by",
                                        .kind = PYR_KV_INDEX_NUMBER,
                                        .field = fixture->field ? fixture->field : "group"};
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.is_larger_than_memory = true;
-    options.memory_max_size = LIMIT;
+    options.memory_bytes_max = LIMIT;
     options.segment_bytes = 1 << 20;
     options.compression = fixture->compression;
     options.indexes = &index;
     options.index_count = 1;
+    options.replace_options = true;
     fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "big", &options, &fixture->kv, &fixture->error),
              fixture->error);
@@ -47,8 +47,8 @@ static void open_table(struct fixture *fixture)
 static void close_table(struct fixture *fixture)
 {
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
 }
 
 static void key_of(int number, char key[KEY_BYTES + 1])
@@ -115,7 +115,7 @@ static int count_scan(struct fixture *fixture, const struct pyr_kv_range *range)
 static struct pyr_kv_stats stat_of(struct fixture *fixture)
 {
     struct pyr_kv_stats stat;
-    pyr_kv_stat(fixture->kv, &stat);
+    CHECK_INT(pyr_kv_stat(fixture->kv, 0, &stat, nullptr), PYR_OK);
     return stat;
 }
 

@@ -33,7 +33,7 @@ TEST(embed_metrics, describe_the_store)
     embed_log_options(&options, PYR_SYNC_ALWAYS);
     options.compression = PYR_COMPRESSION_LZ4;
     CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
-    CHECK_OK(pyr_store_log(store, "my-topic", 12, &options, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "my-topic", 12, &options, &log, &error), error);
     for (int count = 0; count < 7; count++) {
         (void)embed_append(log, record);
     }
@@ -63,8 +63,8 @@ TEST(embed_metrics, describe_the_store)
     assert_non_null(out);
     CHECK_INT(pyr_store_write_metrics(store, out, nullptr), PYR_ERR_IO);
     (void)fclose(out);
-    pyr_log_close(log);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
 }
 
 /* Return the slow log of @store. The caller must free it. */
@@ -84,14 +84,13 @@ TEST(embed_metrics, slow_log_lists_appends_above_the_threshold)
     static char value[4 << 20];
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
     for (uint32_t threshold_ms = 0; threshold_ms < 2; threshold_ms++) {
-        struct pyr_store_options options;
+        struct pyr_store_options options = {0};
         struct pyr_store *store = nullptr;
         struct pyr_log *log = nullptr;
         struct pyr_error error = {0};
-        pyr_store_options_init(&options);
-        options.slow_request_ms = threshold_ms;
+        options.slow_request_ms = threshold_ms > 0 ? (int32_t)threshold_ms : PYR_OFF;
         CHECK_OK(pyr_store_open(embed_path(case_dir(), "slow"), &options, &store, &error), error);
-        CHECK_OK(pyr_store_log(store, "orders", 3, nullptr, &log, &error), error);
+        CHECK_OK(pyr_store_open_log(store, "orders", 3, nullptr, &log, &error), error);
         bool is_listed = false;
         for (int tries = 0; tries < (threshold_ms > 0 ? 200 : 3) && !is_listed; tries++) {
             CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
@@ -101,7 +100,7 @@ TEST(embed_metrics, slow_log_lists_appends_above_the_threshold)
             free(text);
         }
         CHECK_INT(is_listed, threshold_ms > 0);
-        pyr_log_close(log);
-        pyr_store_close(store);
+        CHECK_CLOSE(log);
+        CHECK_CLOSE(store);
     }
 }

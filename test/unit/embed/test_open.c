@@ -27,7 +27,7 @@ TEST(open, creates_a_store_readable_only_by_its_owner)
     CHECK_INT(info.st_mode & 0777, 0700);
     CHECK(pyr_log_store(log) != nullptr);
     CHECK(strlen(pyr_store_describe(pyr_log_store(log))) > 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The store only appends to WAL files that it has open. The markers are deleted first, because the
@@ -51,7 +51,7 @@ TEST(open, a_store_fails_once_its_directory_is_lost)
         embed_log_options(&options, policies[index % 2]);
         struct pyr_log *log = embed_open(dir, &options);
         embed_append_numbered(log, 0, 3);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, &options);
         (void)snprintf(command, sizeof command,
                        "cd '%s' && %s && sleep 0.01 && find . -path './data*' -ls >before", parent,
@@ -61,7 +61,7 @@ TEST(open, a_store_fails_once_its_directory_is_lost)
         CHECK_ERR(pyr_log_append(log, &record, nullptr, &error), PYR_ERR_FAILED, error);
         CHECK(strstr(error.message, "was deleted, emptied, moved, replaced or unmounted"));
         CHECK_ERR(pyr_log_sync(log, &error), PYR_ERR_FAILED, error);
-        pyr_log_close(log);
+        CHECK_ERR(pyr_log_close(log, &error), PYR_ERR_FAILED, error);
 
         (void)snprintf(command, sizeof command,
                        "cd '%s' && find . -path './data*' -ls | cmp - before && rm -rf data moved",
@@ -73,8 +73,7 @@ TEST(open, a_store_fails_once_its_directory_is_lost)
 TEST(open, keeps_a_lightly_used_store_small)
 {
     const char *path = embed_path(case_dir(), "data");
-    struct pyr_store_options store;
-    pyr_store_options_init(&store);
+    struct pyr_store_options store = {0};
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_ALWAYS);
     options.store = &store;
@@ -82,7 +81,7 @@ TEST(open, keeps_a_lightly_used_store_small)
     for (int64_t start = 0; start < 5; start++) {
         struct pyr_log *log = embed_open(path, &options);
         embed_append_numbered(log, start * 20, 20);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         CHECK(case_disk_bytes(path) < 8 << 20);
     }
 }
@@ -92,7 +91,7 @@ TEST(open, recovers_everything_after_a_clean_close)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_numbered(log, 0, 100);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 
     log = embed_open(dir, nullptr);
 
@@ -106,7 +105,7 @@ TEST(open, recovers_everything_after_a_clean_close)
     embed_expect_numbered(log, 0, 100);
     embed_append_numbered(log, 100, 10);
     embed_expect_numbered(log, 0, 110);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(open, keeps_records_across_many_restarts)
@@ -117,12 +116,12 @@ TEST(open, keeps_records_across_many_restarts)
         struct pyr_log *log = embed_open(dir, nullptr);
         embed_expect_numbered(log, 0, start * 7);
         embed_append_numbered(log, start * 7, 7);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 
     struct pyr_log *log = embed_open(dir, nullptr);
     embed_expect_numbered(log, 0, 70);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* For example, a backup script with the wrong path must not create a new store. */
@@ -194,9 +193,9 @@ TEST(open, refuses_a_second_handle_in_this_process)
     CHECK(strstr(error.message, pid) != nullptr);
     CHECK(second == nullptr);
     embed_append_numbered(log, 0, 1); /* The first handle is unaffected. */
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, nullptr);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 static void open_and_wait(void *ctx)
@@ -205,7 +204,7 @@ static void open_and_wait(void *ctx)
     (void)printf("open\n");
     (void)fflush(stdout);
     (void)pause();
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(open, refuses_a_second_process_and_names_the_first)
@@ -228,7 +227,7 @@ TEST(open, refuses_a_second_process_and_names_the_first)
     (void)embed_reap(child);
     (void)fclose(stream);
     log = embed_open(dir, nullptr); /* The lock ends with the process. */
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Several logs -- */
@@ -242,15 +241,15 @@ TEST(open, keeps_the_logs_of_a_store_separate)
     const char *topics[] = {"orders", "orders", "Payments_2.x"};
     const uint32_t partitions[] = {0, 7, 0};
     for (int index = 0; index < 3; index++) {
-        CHECK_OK(
-            pyr_store_log(store, topics[index], partitions[index], nullptr, &logs[index], &error),
-            error);
+        CHECK_OK(pyr_store_open_log(store, topics[index], partitions[index], nullptr, &logs[index],
+                                    &error),
+                 error);
         embed_append_numbered(logs[index], 0, 5 + index);
     }
     for (int index = 0; index < 3; index++) {
-        pyr_log_close(logs[index]);
+        CHECK_CLOSE(logs[index]);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 
     store = embed_open_store(dir);
 
@@ -258,13 +257,13 @@ TEST(open, keeps_the_logs_of_a_store_separate)
     pyr_store_recovery(store, &recovery);
     CHECK_INT(recovery.partitions, 3);
     for (int index = 0; index < 3; index++) {
-        CHECK_OK(
-            pyr_store_log(store, topics[index], partitions[index], nullptr, &logs[index], &error),
-            error);
+        CHECK_OK(pyr_store_open_log(store, topics[index], partitions[index], nullptr, &logs[index],
+                                    &error),
+                 error);
         embed_expect_numbered(logs[index], 0, 5 + index);
-        pyr_log_close(logs[index]);
+        CHECK_CLOSE(logs[index]);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(open, refuses_a_log_that_is_open_already)
@@ -273,15 +272,16 @@ TEST(open, refuses_a_log_that_is_open_already)
     struct pyr_error error;
     struct pyr_log *log = nullptr;
     struct pyr_log *second = nullptr;
-    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "orders", 0, nullptr, &log, &error), error);
 
-    CHECK_ERR(pyr_store_log(store, "orders", 0, nullptr, &second, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_store_open_log(store, "orders", 0, nullptr, &second, &error), PYR_ERR_LOCKED,
+              error);
 
     CHECK(strstr(error.message, "orders-0") != nullptr);
-    pyr_log_close(log);
-    CHECK_OK(pyr_store_log(store, "orders", 0, nullptr, &second, &error), error);
-    pyr_log_close(second);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_OK(pyr_store_open_log(store, "orders", 0, nullptr, &second, &error), error);
+    CHECK_CLOSE(second);
+    CHECK_CLOSE(store);
 }
 
 /* The topic name is used in a directory name, so it must not allow path traversal. */
@@ -297,12 +297,12 @@ TEST(open, rejects_invalid_topic_names)
     for (size_t index = 0; index < sizeof option / sizeof option[0]; index++) {
         struct pyr_error error;
         struct pyr_log *log = nullptr;
-        CHECK_ERR(pyr_store_log(store, option[index], 0, nullptr, &log, &error), PYR_ERR_INVALID,
-                  error);
+        CHECK_ERR(pyr_store_open_log(store, option[index], 0, nullptr, &log, &error),
+                  PYR_ERR_INVALID, error);
         CHECK(log == nullptr);
     }
 
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* Kafka allows topic names of up to 249 bytes. */
@@ -315,13 +315,13 @@ TEST(open, accepts_the_longest_topic_name)
     struct pyr_error error;
     struct pyr_log *log = nullptr;
 
-    enum pyr_err err = pyr_store_log(store, name, 7, nullptr, &log, &error);
+    enum pyr_err err = pyr_store_open_log(store, name, 7, nullptr, &log, &error);
 
     /* A directory name is limited to 255 bytes: "-7" still fits, but ten digits would not. */
     CHECK_OK(err, error);
     embed_append_numbered(log, 0, 3);
-    pyr_log_close(log);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
 }
 
 /* -- Options -- */
@@ -338,7 +338,7 @@ static void spoil_backend(struct pyr_store_options *options)
 
 static void spoil_cache(struct pyr_store_options *options)
 {
-    options->cache_max_size = 1;
+    options->cache_bytes_max = 1;
 }
 
 static void spoil_wal_bytes_small(struct pyr_store_options *options)
@@ -373,7 +373,7 @@ TEST(open, reports_which_store_option_is_invalid)
 {
     const struct bad_store_option rows[] = {
         {"backend", spoil_backend},
-        {"cache_max_size", spoil_cache},
+        {"cache_bytes_max", spoil_cache},
         {"wal_file_bytes", spoil_wal_bytes_small},
         {"wal_file_bytes", spoil_wal_bytes_large},
         {"wal_files_max", spoil_wal_files_few},
@@ -404,12 +404,6 @@ static void spoil_sync(struct pyr_log_options *options)
     options->sync = (enum pyr_sync)9;
 }
 
-static void spoil_interval(struct pyr_log_options *options)
-{
-    options->sync = PYR_SYNC_BATCH;
-    options->sync_interval_ms = 0;
-}
-
 static void spoil_hand_over(struct pyr_log_options *options)
 {
     options->write_through = true;
@@ -435,7 +429,6 @@ TEST(open, reports_which_log_option_is_invalid)
 {
     const struct bad_log_option rows[] = {
         {"sync", spoil_sync},
-        {"sync_interval_ms", spoil_interval},
         {"write_through", spoil_hand_over},
         {"sync_on_write", spoil_sync_on_write},
         {"compression", spoil_compression},
@@ -444,36 +437,33 @@ TEST(open, reports_which_log_option_is_invalid)
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
-        struct pyr_log_options options;
-        pyr_log_options_init(&options);
+        struct pyr_log_options options = {0};
         rows[index].spoil(&options);
         struct pyr_log *log = nullptr;
         struct pyr_error error;
-        CHECK_ERR(pyr_store_log(store, "orders", 0, &options, &log, &error), PYR_ERR_INVALID,
+        CHECK_ERR(pyr_store_open_log(store, "orders", 0, &options, &log, &error), PYR_ERR_INVALID,
                   error);
         check_mentions(&error, rows[index].option);
     }
 
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* A segment is limited to 4 GiB - 1. */
 TEST(open, clamps_the_segment_limit)
 {
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.segment_bytes = UINT64_C(4) << 30;
 
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
     embed_append_numbered(log, 0, 3);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(open, accepts_uint64_max_as_a_limit)
 {
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.segment_bytes = UINT64_MAX;
     options.segment_ms = UINT64_MAX;
     options.retention_ms = UINT64_MAX;
@@ -489,7 +479,7 @@ TEST(open, accepts_uint64_max_as_a_limit)
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 0);
         CHECK(stat.offset_end >= 3 * (start + 1));
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -538,13 +528,13 @@ TEST(open, recovers_all_acknowledged_records_after_kill_9)
         pyr_store_recovery(pyr_log_store(log), &recovery);
         CHECK(!recovery.was_clean);
         embed_expect_numbered(log, 0, stat.offset_end);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
 TEST(open, closing_null_does_nothing)
 {
-    pyr_log_close(nullptr);
-    pyr_store_close(nullptr);
+    CHECK_INT(pyr_log_close(nullptr, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(nullptr, nullptr), PYR_OK);
     pyr_reader_close(nullptr);
 }

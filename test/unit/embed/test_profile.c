@@ -27,11 +27,10 @@ struct fixture {
 
 static void open_table(struct fixture *fixture, bool is_cache)
 {
-    struct pyr_kv_options options;
-    pyr_kv_options_init(&options);
+    struct pyr_kv_options options = {0};
     options.sync = PYR_SYNC_OS;
     options.is_cache = is_cache;
-    options.memory_max_size = is_cache ? 2 << 20 : 1 << 30;
+    options.memory_bytes_max = is_cache ? 2 << 20 : 1 << 30;
     fixture->store = embed_open_store(embed_path(case_dir(), "data"));
     CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, nullptr), PYR_OK);
     CHECK_INT(pyr_kv_reader_open(fixture->kv, &fixture->reader, nullptr), PYR_OK);
@@ -43,8 +42,8 @@ static void close_all(struct fixture *fixture)
         pyr_kv_txn_abort(fixture->leaks[index]);
     }
     pyr_kv_reader_close(fixture->reader);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_CLOSE(fixture->kv);
+    CHECK_CLOSE(fixture->store);
     free(fixture->text);
     cJSON_Delete(fixture->json);
 }
@@ -159,7 +158,7 @@ TEST(store_profile, names_a_planted_leak_and_nothing_else)
 static void *planted_waiter(void *kv)
 {
     struct pyr_kv_stats stat;
-    pyr_kv_stat(kv, &stat);
+    CHECK_INT(pyr_kv_stat(kv, 0, &stat, nullptr), PYR_OK);
     return nullptr;
 }
 
@@ -254,7 +253,7 @@ TEST(store_profile, explains_the_misses_of_a_table)
 
     /* The counts outlive the table. */
     pyr_kv_reader_close(fixture.reader);
-    pyr_kv_close(fixture.kv);
+    CHECK_CLOSE(fixture.kv);
     fixture.reader = nullptr;
     fixture.kv = nullptr;
     profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, nullptr);
@@ -277,15 +276,14 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
     const char *dir = embed_path(case_dir(), "data");
     struct fixture fixture = {0};
-    struct pyr_store_options options;
+    struct pyr_store_options options = {0};
     struct pyr_log *log = nullptr;
-    pyr_store_options_init(&options);
-    options.cache_max_size = 1 << 20;
+    options.cache_bytes_max = 1 << 20;
     for (int opening = 0; opening < 2; opening++) {
-        pyr_log_close(log);
-        pyr_store_close(fixture.store);
+        CHECK_CLOSE(log);
+        CHECK_CLOSE(fixture.store);
         CHECK_INT(pyr_store_open(dir, &options, &fixture.store, nullptr), PYR_OK);
-        CHECK_INT(pyr_store_log(fixture.store, "events", 0, nullptr, &log, nullptr), PYR_OK);
+        CHECK_INT(pyr_store_open_log(fixture.store, "events", 0, nullptr, &log, nullptr), PYR_OK);
         CHECK_INT(pyr_log_append(log, &record, nullptr, nullptr), PYR_OK);
     }
     for (int index = 0; index < 30; index++) {
@@ -313,7 +311,7 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     CHECK_INT(
         pyr_store_profile(fixture.store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 0, stdout, nullptr),
         PYR_ERR_INVALID);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     close_all(&fixture);
 }
 

@@ -28,11 +28,11 @@ TEST(reader, starts_at_any_offset)
             CHECK_INT(pyr_reader_position(reader).offset, offset + 1);
             pyr_reader_close(reader);
         }
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, nullptr);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Both in the cache and, after a restart, in a segment. */
@@ -53,11 +53,11 @@ TEST(reader, starts_inside_a_batch)
         for (int64_t offset = 0; offset < 10; offset++) {
             embed_expect_numbered(log, offset, 10);
         }
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, nullptr);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, starts_at_read_first_and_read_end)
@@ -75,7 +75,7 @@ TEST(reader, starts_at_read_first_and_read_end)
 
     pyr_reader_close(first);
     pyr_reader_close(end);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, waits_at_the_end_of_an_empty_log)
@@ -92,7 +92,7 @@ TEST(reader, waits_at_the_end_of_an_empty_log)
         pyr_reader_close(reader);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, rejects_offsets_outside_the_log)
@@ -112,7 +112,7 @@ TEST(reader, rejects_offsets_outside_the_log)
 
     CHECK_INT(embed_next_offset(kept), 2); /* A failed seek does not move the reader. */
     pyr_reader_close(kept);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, seeks_both_ways)
@@ -132,14 +132,14 @@ TEST(reader, seeks_both_ways)
     CHECK_INT(embed_next_offset(reader), 0);
 
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The reader must fail and name the file, instead of retrying forever. */
 TEST(reader, fails_on_a_deleted_segment_file)
 {
     const char *dir = embed_path(case_dir(), "data");
-    pyr_log_close(embed_open_numbered(dir, 40));
+    CHECK_CLOSE(embed_open_numbered(dir, 40));
     struct pyr_log *log = embed_open(dir, nullptr);
     glob_t found;
     CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, nullptr, &found), 0);
@@ -154,7 +154,7 @@ TEST(reader, fails_on_a_deleted_segment_file)
     CHECK(strstr(error.message, ".log"));
 
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* Overwrite the log's only segment with garbage. */
@@ -181,7 +181,7 @@ TEST(reader, seeks_within_the_current_run_without_io)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_large(log, 20);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     case_forget_wal(dir);
     log = embed_open(dir, nullptr);
     struct pyr_reader *reader = embed_reader(log, 7);
@@ -198,7 +198,7 @@ TEST(reader, seeks_within_the_current_run_without_io)
     CHECK_INT(pyr_reader_position(reader).offset, 9);
 
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, reads_ahead_only_when_sequential)
@@ -206,7 +206,7 @@ TEST(reader, reads_ahead_only_when_sequential)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open(dir, nullptr);
     embed_append_large(log, 400);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, nullptr);
     struct pyr_reader *reader = embed_reader(log, 3);
     struct pyr_error error;
@@ -224,7 +224,7 @@ TEST(reader, reads_ahead_only_when_sequential)
     }
 
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Returned data -- */
@@ -243,7 +243,7 @@ TEST(reader, keeps_a_record_valid_until_the_next_call)
     CHECK_INT(record.value_bytes, strlen("record 3")); /* EMB-5 */
     CHECK_BYTES(record.value, "record 3", strlen("record 3"));
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, reads_across_segments)
@@ -251,10 +251,9 @@ TEST(reader, reads_across_segments)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open_numbered(dir, 0);
     embed_append_large(log, 100);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     for (int use_mmap = 0; use_mmap < 2; use_mmap++) {
-        struct pyr_log_options options;
-        pyr_log_options_init(&options);
+        struct pyr_log_options options = {0};
         options.use_mmap = use_mmap == 1;
         options.segment_bytes = 64 << 10;
         log = embed_open(dir, &options);
@@ -270,7 +269,7 @@ TEST(reader, reads_across_segments)
         CHECK(stat.bytes > 1000000);
         CHECK(pyr_reader_position(reader).segment <= 100);
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -307,7 +306,7 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
     embed_append_numbered(log, 7, 1);
     CHECK_INT(embed_next_offset(reader), 7); /* Both read calls share one position. */
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* The batches must start with the one that contains the next record. */
@@ -325,14 +324,13 @@ TEST(reader, switches_from_records_to_batches)
 
     CHECK_INT(((const uint8_t *)data)[7], 2);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(reader, decompresses_batches)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
+    struct pyr_log_options options = {0};
     options.compression = PYR_COMPRESSION_LZ4;
     struct pyr_log *log = embed_open(dir, &options);
 
@@ -357,11 +355,11 @@ TEST(reader, decompresses_batches)
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes < UINT64_C(100) * COUNT);
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, &options);
     }
 
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* -- Tailing -- */
@@ -383,7 +381,7 @@ TEST(tail, times_out)
         (after.tv_sec - before.tv_sec) * 1000 + (after.tv_nsec - before.tv_nsec) / 1000000;
     CHECK(waited_ms >= 49);
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 enum { FOLLOWERS = 4, FOLLOWED = 300 };
@@ -438,7 +436,7 @@ TEST(tail, wakes_all_waiting_readers)
             CHECK_INT(followers[index].seen, FOLLOWED);
             CHECK(!followers[index].is_wrong);
         }
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -466,7 +464,7 @@ TEST(tail, wakes_for_an_asynchronous_append)
 
         CHECK_INT(pthread_join(thread, nullptr), 0);
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -496,7 +494,7 @@ TEST(reader, sees_all_acknowledged_records)
             CHECK_INT(record.offset, number);
         }
         pyr_reader_close(reader);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
     }
 }
 
@@ -512,7 +510,7 @@ TEST(reader, sees_acknowledged_records_while_the_wal_is_full)
         CHECK_INT(pyr_reader_position(reader).offset, end);
     }
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 /* EMB-6: PYR_READ_END, seeks and deletes all take the open batch into account. */
@@ -534,5 +532,5 @@ TEST(reader, positions_relative_to_acknowledged_records)
     embed_append_numbered(log, 6, 3);
     CHECK_OK(pyr_log_delete_before(log, 8, &error), error);
     embed_expect_numbered(log, 8, 9);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }

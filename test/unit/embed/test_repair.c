@@ -72,7 +72,7 @@ TEST(repair, damage_costs_only_its_own_records)
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_repair repair;
     struct pyr_error error;
-    pyr_log_close(embed_open_numbered(dir, RECORDS));
+    CHECK_CLOSE(embed_open_numbered(dir, RECORDS));
     lose_block(dir, 0);
     lose_block(dir, -1);
 
@@ -93,10 +93,10 @@ TEST(repair, damage_costs_only_its_own_records)
         const struct survey dropped = survey(log, end);
         CHECK_INT(dropped.failed_count, 0);
         CHECK_INT(dropped.skipped_count, damaged.failed_count);
-        pyr_log_close(log);
+        CHECK_CLOSE(log);
         log = embed_open(dir, nullptr);
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(repair, a_backup_fills_the_gaps)
@@ -109,7 +109,7 @@ TEST(repair, a_backup_fills_the_gaps)
     struct pyr_log *log = embed_open_numbered(dir, RECORDS / 2);
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
     embed_append_numbered(log, RECORDS / 2, RECORDS / 2);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     lose_block(dir, 0);
     log = embed_open(dir, nullptr);
     const struct pyr_repair_options options = {.backup = backup};
@@ -120,12 +120,12 @@ TEST(repair, a_backup_fills_the_gaps)
     embed_expect_numbered(log, 0, RECORDS);
 
     /* The last segment is newer than the backup. */
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     lose_block(dir, -1);
     log = embed_open(dir, nullptr);
     CHECK_ERR(pyr_log_repair(log, &options, &repair, &error), PYR_ERR_CORRUPT, error);
     CHECK_INT(survey(log, RECORDS).skipped_count, 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(repair, the_backup_of_another_log_is_refused)
@@ -135,8 +135,8 @@ TEST(repair, the_backup_of_another_log_is_refused)
     struct pyr_error error;
     struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "other"), RECORDS);
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
-    pyr_log_close(log);
-    pyr_log_close(embed_open_numbered(dir, RECORDS));
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(embed_open_numbered(dir, RECORDS));
     lose_block(dir, 0);
 
     log = embed_open(dir, nullptr);
@@ -145,7 +145,7 @@ TEST(repair, the_backup_of_another_log_is_refused)
     const struct pyr_repair_options no_backup = {.backup = embed_path(case_dir(), "other")};
     CHECK_ERR(pyr_log_repair(log, &no_backup, nullptr, &error), PYR_ERR_FOREIGN, error);
     CHECK(access(embed_path(no_backup.backup, "__backup_sources-0"), F_OK) != 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(repair, a_reader_restores_recent_records_from_the_wal)
@@ -156,7 +156,7 @@ TEST(repair, a_reader_restores_recent_records_from_the_wal)
     struct pyr_log *log = nullptr;
     struct pyr_error error;
     embed_store_options(&store);
-    store.cache_max_size = 1 << 20;
+    store.cache_bytes_max = 1 << 20;
     store.wal_file_bytes = 16 << 20; /* No checkpoint becomes due. */
     embed_log_options(&options, PYR_SYNC_ALWAYS);
     options.store = &store;
@@ -167,10 +167,10 @@ TEST(repair, a_reader_restores_recent_records_from_the_wal)
     zero_block(dir, 0);
 
     CHECK_INT(survey(log, 200).failed_count, 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, nullptr);
     CHECK_INT(survey(log, 200).failed_count, 0);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(repair, a_damaged_table_opens_only_after_the_loss_is_accepted)
@@ -186,18 +186,19 @@ TEST(repair, a_damaged_table_opens_only_after_the_loss_is_accepted)
         CHECK_OK(pyr_kv_put(kv, &key, sizeof key, "value", 5, &error), error);
     }
     CHECK_ERR(pyr_log_repair(pyr_kv_log(kv), &accept, nullptr, &error), PYR_ERR_LOCKED, error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     (void)unlink(embed_path(dir, "users-0/table"));
     lose_block(dir, 0);
 
     store = embed_open_store(dir);
     CHECK_ERR(pyr_kv_open(store, "users", nullptr, &kv, &error), PYR_ERR_CORRUPT, error);
-    CHECK_OK(pyr_store_log(store, "users", 0, nullptr, &log, &error), error);
+    const struct pyr_log_options for_repair = {.for_repair = true};
+    CHECK_OK(pyr_store_open_log(store, "users", 0, &for_repair, &log, &error), error);
     CHECK_OK(pyr_log_repair(log, &accept, nullptr, &error), error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 
     CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }

@@ -15,8 +15,8 @@ static struct pyr_store *open_scrubbing_store(const char *dir)
     struct pyr_store *store = nullptr;
     struct pyr_error error;
     embed_store_options(&options);
-    options.scrub_bytes_per_s = UINT64_C(1) << 30;
-    options.scrub_interval_ms = 0;
+    options.scrub_bytes_per_s = INT64_C(1) << 30;
+    options.scrub_interval_ms = PYR_OFF;
     CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
     return store;
 }
@@ -62,13 +62,13 @@ TEST(scrub, reports_corrupt_segments)
     struct pyr_error error;
     embed_log_options(&options, PYR_SYNC_OS);
     options.segment_bytes = 32 << 10;
-    CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "events", 0, &options, &log, &error), error);
     embed_append_numbered(log, 0, 8000);
-    pyr_log_close(log);
-    pyr_store_close(store); /* Closing flushes everything to synced segments. */
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store); /* Closing flushes everything to synced segments. */
     case_forget_wal(dir);
     store = open_scrubbing_store(dir);
-    CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "events", 0, &options, &log, &error), error);
     struct pyr_store_stats clean = wait_for_passes(store, 2);
     CHECK_INT(clean.logs, 1);
     CHECK_INT(clean.scrub_corruptions + clean.scrub_errors, 0);
@@ -95,8 +95,8 @@ TEST(scrub, reports_corrupt_segments)
     CHECK_ERR(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), PYR_ERR_CORRUPT, error);
     pyr_reader_close(reader);
     embed_append_numbered(log, 8000, 10);
-    pyr_log_close(log);
-    pyr_store_close(store);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
 }
 
 TEST(scrub, rejects_an_invalid_rate_or_interval)
@@ -111,8 +111,8 @@ TEST(scrub, rejects_an_invalid_rate_or_interval)
     CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
 
     CHECK(strstr(error.message, "scrub_bytes_per_s"));
-    options.scrub_bytes_per_s = 0;
-    options.scrub_interval_ms = UINT64_MAX;
+    options.scrub_bytes_per_s = PYR_OFF;
+    options.scrub_interval_ms = INT64_MAX;
     CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
     CHECK(strstr(error.message, "scrub_interval_ms"));
 }

@@ -39,14 +39,14 @@ static void logs_open(struct pyr_store *store, struct pyr_log **logs)
     for (uint32_t index = 0; index < LOGS; index++) {
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)(index % 3));
-        CHECK_OK(pyr_store_log(store, "t", index, &options, &logs[index], &error), error);
+        CHECK_OK(pyr_store_open_log(store, "t", index, &options, &logs[index], &error), error);
     }
 }
 
 static void logs_close(struct pyr_log **logs)
 {
     for (uint32_t index = 0; index < LOGS; index++) {
-        pyr_log_close(logs[index]);
+        CHECK_CLOSE(logs[index]);
     }
 }
 
@@ -68,7 +68,7 @@ TEST(shards, serve_many_threads_from_one_loop)
         CHECK_INT(stat.offset_durable, WRITERS * ROUNDS);
     }
     logs_close(logs);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(shards, reshard_from_1_to_3_to_2_without_loss)
@@ -91,7 +91,7 @@ TEST(shards, reshard_from_1_to_3_to_2_without_loss)
             embed_append_numbered(logs[index], before, RECORDS);
         }
         logs_close(logs);
-        pyr_store_close(store);
+        CHECK_CLOSE(store);
     }
 
     struct pyr_store *store = store_open(dir, 0, nullptr);
@@ -101,7 +101,7 @@ TEST(shards, reshard_from_1_to_3_to_2_without_loss)
         embed_expect_numbered(logs[index], 0, INT64_C(3) * RECORDS);
     }
     logs_close(logs);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 struct victim {
@@ -150,7 +150,7 @@ TEST(shards, reshard_after_a_kill_and_report_the_replay)
         embed_expect_numbered(logs[index], 0, RECORDS);
     }
     logs_close(logs);
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 TEST(shards, above_the_limit_are_refused)

@@ -23,7 +23,8 @@ TEST(store, serves_many_logs_and_threads)
     for (int index = 0; index < LOGS; index++) {
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)(index % 3));
-        CHECK_OK(pyr_store_log(store, "t", (uint32_t)index, &options, &logs[index], &error), error);
+        CHECK_OK(pyr_store_open_log(store, "t", (uint32_t)index, &options, &logs[index], &error),
+                 error);
         CHECK(pyr_log_store(logs[index]) == store);
     }
     embed_append_concurrently(logs, LOGS, WRITERS, ROUNDS);
@@ -36,9 +37,9 @@ TEST(store, serves_many_logs_and_threads)
         CHECK_INT(stat.offset_durable, WRITERS * ROUNDS);
         CHECK_INT(stat.offset_committed, WRITERS * ROUNDS);
         CHECK(!stat.has_failed);
-        pyr_log_close(logs[index]);
+        CHECK_CLOSE(logs[index]);
     }
-    pyr_store_close(store);
+    CHECK_CLOSE(store);
 }
 
 /* Polls with timeouts of 0 and 1 ms. Syncing an empty log is a no-op. */
@@ -62,7 +63,7 @@ TEST(store, honors_short_wait_timeouts)
     }
 
     CHECK_OK(err, error);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 struct impatient {
@@ -137,7 +138,7 @@ TEST(store, survives_waiters_that_time_out)
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_durable, 500);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(store, reports_log_statistics)
@@ -160,7 +161,7 @@ TEST(store, reports_log_statistics)
     CHECK_INT(stat.segment, 0);
     CHECK(stat.segment_bytes >= UINT64_C(10) * 61); /* One header per batch, cached or not. */
     CHECK(!stat.has_failed);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(store, is_independent_of_other_stores)
@@ -170,11 +171,11 @@ TEST(store, is_independent_of_other_stores)
 
     embed_append_numbered(one, 0, 5);
     embed_append_numbered(two, 0, 3);
-    pyr_log_close(one);
+    CHECK_CLOSE(one);
     embed_append_numbered(two, 3, 3);
 
     embed_expect_numbered(two, 0, 6);
-    pyr_log_close(two);
+    CHECK_CLOSE(two);
 }
 
 /* -- Background maintenance -- */
@@ -211,10 +212,9 @@ static void append_many(struct pyr_log *log, int count)
 /* Open a table, write its only key @count times, and sync it. */
 static struct pyr_kv *put_many(struct pyr_store *store, int count)
 {
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
     struct pyr_kv *kv = nullptr;
     struct pyr_error error;
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.segment_bytes = 32 << 10;
     CHECK_OK(pyr_kv_open(store, "keys", &options, &kv, &error), error);
@@ -232,13 +232,14 @@ static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
 {
     struct pyr_kv *view = nullptr;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open_as_of(kv, version, nullptr, &view, &error), error);
+    CHECK_OK(pyr_kv_open_as_of(kv, 0, version, nullptr, &view, &error), error);
     struct pyr_kv_stats stat;
-    pyr_kv_stat(view, &stat);
+    CHECK_INT(pyr_kv_stat(view, 0, &stat, nullptr), PYR_OK);
     CHECK_INT(stat.keys, 1);
-    pyr_kv_close(view);
+    CHECK_CLOSE(view);
     if (is_from_disk) {
-        CHECK_ERR(pyr_kv_open_as_of(kv, 100, nullptr, &view, &error), PYR_ERR_OUT_OF_RANGE, error);
+        CHECK_ERR(pyr_kv_open_as_of(kv, 0, 100, nullptr, &view, &error), PYR_ERR_OUT_OF_RANGE,
+                  error);
     }
 }
 
@@ -248,9 +249,8 @@ TEST(store, applies_a_size_limit_with_the_default_segment_size)
 {
     static const uint8_t value[64 << 10];
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
-    struct pyr_log_options options;
+    struct pyr_log_options options = {0};
     struct pyr_error error;
-    pyr_log_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.retention_bytes = 1 << 20;
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
@@ -265,7 +265,7 @@ TEST(store, applies_a_size_limit_with_the_default_segment_size)
         (void)usleep(10000);
         pyr_log_stat(log, &stat);
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 TEST(store, runs_retention_and_compaction_while_idle)
@@ -284,7 +284,7 @@ TEST(store, runs_retention_and_compaction_while_idle)
     options.segment_bytes = 32 << 10;
     options.segment_ms = 200;
     options.retention_ms = 500;
-    CHECK_OK(pyr_store_log(store, "old", 0, &options, &old, &error), error);
+    CHECK_OK(pyr_store_open_log(store, "old", 0, &options, &old, &error), error);
     append_many(old, 4000);
     struct pyr_kv *kv = put_many(store, 4000);
 
@@ -309,12 +309,12 @@ TEST(store, runs_retention_and_compaction_while_idle)
     pyr_log_stat(pyr_kv_log(kv), &stat);
     CHECK_INT(stat.offset_end, 4000);
     check_as_of(kv, 4000, false);
-    pyr_log_close(old);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(old);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
     CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
     kv = put_many(store, 0);
     check_as_of(kv, 4000, true);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
 }

@@ -58,7 +58,7 @@ static void read_segments(const char *dir)
     for (int number = 0; number < SEGMENTS; number++) {
         CHECK_OK(pyr_log_append(log, &record, nullptr, &error), error);
     }
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
     log = embed_open(dir, &options);
     struct pyr_log_stats stat;
     pyr_log_stat(log, &stat);
@@ -76,7 +76,7 @@ static void read_segments(const char *dir)
         CHECK_INT(read.offset, stat.offset_end - number);
     }
     pyr_reader_close(reader);
-    pyr_log_close(log);
+    CHECK_CLOSE(log);
 }
 
 static void open_many(void *ctx)
@@ -90,7 +90,8 @@ static void open_many(void *ctx)
         CHECK(logs != nullptr);
         struct pyr_error error;
         for (uint32_t index = 0; index < logs_count; index++) {
-            CHECK_OK(pyr_store_log(store, "many", index, nullptr, &logs[index], &error), error);
+            CHECK_OK(pyr_store_open_log(store, "many", index, nullptr, &logs[index], &error),
+                     error);
         }
         for (int round = 0; round < 2; round++) {
             append_to_each(logs, logs_count);
@@ -99,10 +100,10 @@ static void open_many(void *ctx)
             expect_number(logs[index], index, 2 * (start + 1));
         }
         for (uint32_t index = 0; index < logs_count; index++) {
-            pyr_log_close(logs[index]);
+            CHECK_CLOSE(logs[index]);
         }
         free(logs);
-        pyr_store_close(store);
+        CHECK_CLOSE(store);
     }
     read_segments(embed_path(ctx, "../segments"));
     (void)printf("done\n");

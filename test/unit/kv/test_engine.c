@@ -79,7 +79,8 @@ static void change_key(struct fixture *fixture, struct model *model, struct prng
     const struct pyr_kv_change change = {.key = &key,
                                          .key_bytes = 1,
                                          .value = is_deletion ? nullptr : &value,
-                                         .value_bytes = !is_deletion};
+                                         .value_bytes = !is_deletion,
+                                         .kind = is_deletion ? PYR_KV_DELETE : PYR_KV_PUT};
     model->value[key] = is_deletion ? ABSENT : value;
     model->version[key] = is_deletion ? ABSENT : fixture->version_end;
     if (prng_chance(prng, 1, 2)) {
@@ -245,7 +246,7 @@ TEST(kv_engine, reports_the_uncommitted_change_that_an_outcome_depends_on)
     apply(&fixture, bytes_of_text("b"), bytes_of_text("1"));
     publish(&fixture);
     apply(&fixture, bytes_of_text("a"), (struct bytes){nullptr, 0});
-    struct pyr_kv_change deletion = {.key = "a", .key_bytes = 1};
+    struct pyr_kv_change deletion = {.key = "a", .key_bytes = 1, .kind = PYR_KV_DELETE};
     for (int is_conditional = 0; is_conditional < 2; is_conditional++) {
         deletion.condition = is_conditional ? PYR_KV_IF_PRESENT : PYR_KV_ALWAYS;
         CHECK_INT(kv_engine_begin(engine, 1, 1, nullptr), PYR_OK);

@@ -133,9 +133,9 @@ TEST(partition_delete, takes_effect_immediately)
 
     struct partition *log = life.logs[LOG];
     CHECK_INT(partition_view_acquire(log, 5, &(struct cache_cursor){0}, &view, &life.error),
-              PYR_ERR_NOT_FOUND);
-    CHECK_INT(partition_reserve(log, 100, &space, &life.error), PYR_ERR_NOT_FOUND);
-    CHECK_INT(partition_delete_before(log, 5, &life.error), PYR_ERR_NOT_FOUND);
+              PYR_ERR_CLOSED);
+    CHECK_INT(partition_reserve(log, 100, &space, &life.error), PYR_ERR_CLOSED);
+    CHECK_INT(partition_delete_before(log, 5, &life.error), PYR_ERR_CLOSED);
     CHECK(strstr(life.error.message, "was deleted"));
     CHECK_INT(shard_partition_delete(life.shard, "orders-0", nullptr), PYR_ERR_NOT_FOUND);
     CHECK_INT(shard_partitions(life.shard), 1);

@@ -49,8 +49,7 @@ __attribute__((noinline)) static void *planted_caller(void *is_done)
 static struct pyr_profile *start(uint32_t hz)
 {
     struct pyr_profile *profile = nullptr;
-    struct pyr_profile_options options;
-    pyr_profile_options_init(&options);
+    struct pyr_profile_options options = {0};
     options.hz = hz;
     CHECK_INT(pyr_profile_start(&options, &profile, nullptr), PYR_OK);
     return profile;
@@ -156,7 +155,7 @@ static void on_signal(int)
 TEST(cpu, refuses_what_it_cannot_do)
 {
     struct pyr_profile *profiles[9] = {0};
-    const struct pyr_profile_options invalid[] = {{.hz = 0, .name = "a"},
+    const struct pyr_profile_options invalid[] = {{.reserved = {1}},
                                                   {.hz = 1001, .name = "a"},
                                                   {.hz = 1, .name = "a/b"},
                                                   {.hz = 1, .name = "a", .interval_ms = 999}};
@@ -192,8 +191,7 @@ static void on_export(void *ctx, const void *data, size_t bytes, const struct py
 static struct pyr_profile *start_exporting(const char *directory, struct exports *exports)
 {
     struct pyr_profile *profile = nullptr;
-    struct pyr_profile_options options;
-    pyr_profile_options_init(&options);
+    struct pyr_profile_options options = {0};
     options.interval_ms = 1000;
     options.directory = directory;
     options.on_export = on_export;

@@ -97,7 +97,7 @@ TEST(query_log, keeps_no_double_quoted_string)
     CHECK(top.count == 2);
     CHECK(!strstr(top.queries[0].statement, "secret") &&
           !strstr(top.queries[1].statement, "secret"));
-    pyr_sql_close(sql);
+    CHECK_INT(pyr_sql_close(sql, nullptr), PYR_OK);
 }
 
 TEST(advisor, advises_only_indexes_that_help)
@@ -114,9 +114,8 @@ TEST(advisor, advises_only_indexes_that_help)
     struct pyr_store *store = nullptr;
     struct pyr_kv *kv = nullptr;
     struct pyr_sql *sql = nullptr;
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
 
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     CHECK_INT(pyr_store_open(case_dir(), nullptr, &store, nullptr), PYR_OK);
@@ -145,7 +144,7 @@ TEST(advisor, advises_only_indexes_that_help)
     CHECK_TEXT(advice_for(sql, "key = 'k1' AND (SELECT count(*) FROM t a JOIN t b ON b.n = a.odd "
                                "WHERE a.key < 'k102')"),
                "add n as a number index to the pyr_kv_options of t");
-    pyr_sql_close(sql);
-    pyr_kv_close(kv);
-    pyr_store_close(store);
+    CHECK_INT(pyr_sql_close(sql, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_close(kv, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(store, nullptr), PYR_OK);
 }

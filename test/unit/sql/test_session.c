@@ -38,9 +38,8 @@ static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *
     static const struct pyr_kv_index indexes[] = {
         {.name = "by_city", .kind = PYR_KV_INDEX_TEXT, .field = "city"},
         {.name = "by_age", .kind = PYR_KV_INDEX_NUMBER, .field = "age"}};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
 
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.indexes = indexes;
@@ -61,9 +60,9 @@ static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *
 
 static void fixture_close(struct fixture *fixture)
 {
-    pyr_sql_close(fixture->sql);
-    pyr_kv_close(fixture->kv);
-    pyr_store_close(fixture->store);
+    CHECK_INT(pyr_sql_close(fixture->sql, nullptr), PYR_OK);
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
+    CHECK_INT(pyr_store_close(fixture->store, nullptr), PYR_OK);
 }
 
 /* Return the texts and integers of the result, each followed by '|', or else the error. */
@@ -411,7 +410,7 @@ TEST(sql, searches_for_rare_fields)
     CHECK(strstr(run(&fixture, "SELECT \"listed\" FROM users"), "INVALID: no such column"));
     cancels = true;
     CHECK_TEXT(run(&fixture, "SELECT absent FROM users"),
-               "PYR_ERR_CLOSED: cannot open 'users': interrupted");
+               "PYR_ERR_CANCELED: cannot open 'users': interrupted");
     CHECK_TEXT(run(&fixture, "SELECT coupon FROM users WHERE key = 'v'"), "XMAS|");
     fixture_close(&fixture);
 }
@@ -423,7 +422,7 @@ TEST(sql, searches_a_subquery_only_for_unqualified_outer_names)
         {"(WITH u AS (SELECT * FROM users) SELECT (SELECT age FROM u WHERE key = [o].id))", "7|"},
         {"(SELECT id FROM json_each('[1]') WHERE n = 2) NOTNULL", "1|"},
         {"(SELECT age FROM users WHERE key = id)",
-         "PYR_ERR_CLOSED: cannot open 'users': interrupted"},
+         "PYR_ERR_CANCELED: cannot open 'users': interrupted"},
     };
     bool cancels = true; /* Any search fails. */
     struct fixture fixture;
@@ -500,7 +499,7 @@ TEST(sql, reports_errors_and_stays_usable)
     CHECK(strstr(run(&fixture, "SELECT name FROM pragma_table_xinfo('users')"), "|version|"));
     cancels = true;
     CHECK_TEXT(run(&fixture, "SELECT max(version), min(version) FROM users"),
-               "PYR_ERR_CLOSED: interrupted");
+               "PYR_ERR_CANCELED: interrupted");
     fixture_close(&fixture);
 }
 
@@ -514,9 +513,8 @@ static void open_events(struct fixture *fixture, bool is_indexed)
     static const char *const times[] = {"2027-01-02T00:30:00+01:00", "2027-01-02T00:00:01Z",
                                         "2027-01-02T00:00:01.500Z", "2027-01-01T23:30:00-0100",
                                         "2027-01-02 12:00:00"};
-    struct pyr_kv_options options;
+    struct pyr_kv_options options = {0};
 
-    pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
     options.indexes = &index;
@@ -902,7 +900,7 @@ TEST(sql, gives_select_star_the_value_if_a_late_field_cannot_have_a_column)
     (void)snprintf(long_name, sizeof long_name, "{\"%01100d\":1}", 0);
     fixture_open(&fixture, nullptr);
     for (size_t index = 0; index < COUNT_OF(values); index++) {
-        pyr_sql_close(fixture.sql);
+        CHECK_INT(pyr_sql_close(fixture.sql, nullptr), PYR_OK);
         CHECK_INT(pyr_sql_open(nullptr, nullptr, &fixture.sql, nullptr), PYR_OK);
         CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, nullptr), PYR_OK);
         put(&fixture, "v", values[index]);

@@ -12,10 +12,9 @@
 TEST(unavailable, says_what_to_install)
 {
     struct pyr_sql *sql = nullptr;
-    struct pyr_sql_options options;
+    struct pyr_sql_options options = {0};
     struct pyr_error error;
 
-    pyr_sql_options_init(&options);
     CHECK_INT(pyr_sql_open(nullptr, &options, &sql, &error), PYR_ERR_UNSUPPORTED);
     CHECK(strstr(error.message, "libsqlite3-dev"));
     CHECK_INT(pyr_sql_add_table(sql, "t", nullptr, nullptr), PYR_ERR_UNSUPPORTED);
@@ -27,5 +26,5 @@ TEST(unavailable, says_what_to_install)
     pyr_sql_session_top(sql, &top);
     pyr_sql_set_slow_threshold(sql, 0);
     pyr_sql_finalize(nullptr);
-    pyr_sql_close(sql);
+    CHECK_INT(pyr_sql_close(sql, nullptr), PYR_OK);
 }
