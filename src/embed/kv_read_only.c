@@ -7,6 +7,7 @@
  */
 #include "base/reserved.h"
 #include "embed/kv.h"
+#include "io/system.h"
 #include "partition/offline/live_log.h"
 
 static enum pyr_err replay_live_log(struct pyr_kv *view,
@@ -55,6 +56,7 @@ static enum pyr_err load_view(struct pyr_kv *view,
 
     TRY(log_format_name(name, 0, log_name, reterr));
     TRY(dir_check_embedded(view->io, path, reterr));
+    TRY(err_check_errno(reterr, kernel_anchor_dir(view->io, path), "open '%s'", path));
     enum pyr_err err = live_log_open(&live, view->io, path, log_name, reterr);
     if (err == PYR_OK) {
         err = apply_definition(view, live.dir, log_name, options, reterr);

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "embed/log.h"
+#include "io/system.h"
 #include "partition/collect_stats.h"
 #include "profile/resources.h"
 #include "stats/report.h"
@@ -73,13 +74,15 @@ enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct 
         copy->counters.summary = copy->rows.summary;
         snapshots[index] = (struct stats_snapshot){&copy->counters, &copy->rows};
     }
+    char dir[32]; /* The store's own path may no longer lead to it. */
+    (void)snprintf(dir, sizeof dir, "/proc/self/fd/%d", kernel_of(store->io)->anchor_fd);
     const struct stats_report report = {
         .io = store->io,
         .node = {.is_embedded = true,
                  .cluster = "",
                  .version = PYR_VERSION,
                  .uptime_ns = io_now_mono_ns(store->io) - store->opened_ns,
-                 .process = process_read_usage(store->dir.path)},
+                 .process = process_read_usage(dir)},
         .shards = snapshots,
         .shard_count = store->shard_count,
         .partitions_max = STATS_LISTED_PARTITIONS_MAX};

@@ -21,6 +21,7 @@
 #include "config/config_limits.h"
 #include "embed/store.h"
 #include "io/by_path.h"
+#include "io/system.h"
 #include "partition/reshard.h"
 #include "segment/writer.h"
 
@@ -164,9 +165,15 @@ enum pyr_err store_shards_open(struct pyr_store *store,
                                const struct pyr_store_options *options,
                                struct pyr_error *reterr)
 {
+    if (path[0] == '\0' || strlen(path) > DIR_PATH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "the path has %zu bytes; 1 to %d are allowed",
+                       strlen(path), DIR_PATH_BYTES_MAX);
+    }
     const struct dir_options dir_options = {.path = path,
                                             .must_exist = options->must_exist,
                                             .shards = options->shards};
+    TRY(marked_dir_check(store->io, path, options->must_exist, reterr));
+    TRY(err_check_errno(reterr, kernel_anchor_dir(store->io, path), "open '%s'", path));
     TRY(dir_open(store->loop, &dir_options, &store->dir, reterr));
     uint64_t begin_ns = io_now_mono_ns(store->io);
     struct shard_report report = {.was_clean = true};

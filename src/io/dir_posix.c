@@ -13,6 +13,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "io/file_posix.h"
 #include "io/grow.h"
@@ -24,14 +25,53 @@ enum {
 
 /* -- Names -- */
 
-static int file_posix_rename(struct io *, const char *from, const char *to)
+int kernel_anchor_dir(struct io *io, const char *path)
 {
-    return rename(from, to) == 0 ? 0 : errno;
+    struct kernel *kernel = kernel_of(io);
+    size_t bytes = strlen(path);
+    ASSERT(kernel->anchor_fd < 0);
+
+    if (bytes >= sizeof kernel->anchor_path) {
+        return ENAMETOOLONG;
+    }
+    kernel->anchor_fd = (int)TEMP_FAILURE_RETRY(open(path, O_PATH | O_DIRECTORY | O_CLOEXEC));
+    if (kernel->anchor_fd < 0) {
+        return errno;
+    }
+    while (bytes > 0 && path[bytes - 1] == '/') {
+        bytes--;
+    }
+    memcpy(kernel->anchor_path, path, bytes);
+    return 0;
 }
 
-static int file_posix_remove(struct io *, const char *path)
+struct kernel_path kernel_resolve(struct io *io, const char *path)
 {
-    if (unlink(path) == 0) {
+    const struct kernel *kernel = kernel_of(io);
+    size_t bytes = strlen(kernel->anchor_path);
+
+    bool is_inside = kernel->anchor_fd >= 0 && strncmp(path, kernel->anchor_path, bytes) == 0 &&
+                     (path[bytes] == '/' || path[bytes] == '\0');
+    if (!is_inside) {
+        return (struct kernel_path){AT_FDCWD, path};
+    }
+    const char *name = path + bytes + strspn(path + bytes, "/");
+    return (struct kernel_path){kernel->anchor_fd, name[0] != '\0' ? name : "."};
+}
+
+static int file_posix_rename(struct io *io, const char *from, const char *to)
+{
+    const struct kernel_path source = kernel_resolve(io, from);
+    const struct kernel_path target = kernel_resolve(io, to);
+
+    return renameat(source.dir_fd, source.name, target.dir_fd, target.name) == 0 ? 0 : errno;
+}
+
+static int file_posix_remove(struct io *io, const char *path)
+{
+    const struct kernel_path at = kernel_resolve(io, path);
+
+    if (unlinkat(at.dir_fd, at.name, 0) == 0) {
         return 0;
     }
     int error = errno;
@@ -39,29 +79,39 @@ static int file_posix_remove(struct io *, const char *path)
     if (error != EISDIR && error != EPERM) {
         return error;
     }
-    if (rmdir(path) == 0) {
+    if (unlinkat(at.dir_fd, at.name, AT_REMOVEDIR) == 0) {
         return 0;
     }
     return errno == ENOTDIR ? error : errno;
 }
 
-static int file_posix_create_dir(struct io *, const char *path)
+static int file_posix_create_dir(struct io *io, const char *path)
 {
-    if (mkdir(path, DIR_MODE) != 0) {
+    const struct kernel_path at = kernel_resolve(io, path);
+
+    if (mkdirat(at.dir_fd, at.name, DIR_MODE) != 0) {
         return errno;
     }
     /* The umask may have cleared permission bits. */
-    if (chmod(path, DIR_MODE) != 0) {
+    if (fchmodat(at.dir_fd, at.name, DIR_MODE, 0) != 0) {
         int error = errno;
-        (void)rmdir(path); /* Undo the mkdir; report the first error. */
+        (void)unlinkat(at.dir_fd, at.name, AT_REMOVEDIR); /* Undo; report the first error. */
         return error;
     }
     return 0;
 }
 
-static int file_posix_sync_dir(struct io *, const char *path)
+/* Return a descriptor for reading the directory @path, or -1 with errno set. */
+static int open_dir_fd(struct io *io, const char *path)
 {
-    int fd = (int)TEMP_FAILURE_RETRY(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    const struct kernel_path at = kernel_resolve(io, path);
+
+    return (int)TEMP_FAILURE_RETRY(openat(at.dir_fd, at.name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+}
+
+static int file_posix_sync_dir(struct io *io, const char *path)
+{
+    int fd = open_dir_fd(io, path);
     if (fd < 0) {
         return errno;
     }
@@ -163,9 +213,15 @@ static int build_entries(struct io *io,
 
 static int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
-    DIR *dir = opendir(path);
-    if (!dir) {
+    int fd = open_dir_fd(io, path);
+    if (fd < 0) {
         return errno;
+    }
+    DIR *dir = fdopendir(fd);
+    if (!dir) {
+        int error = errno;
+        (void)close(fd);
+        return error;
     }
 
     struct packed_names names = {0};
@@ -231,9 +287,10 @@ static uint32_t block_bytes_of(struct kernel *kernel, uint64_t device)
 
 static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_stat)
 {
+    const struct kernel_path at = kernel_resolve(io, path);
     struct stat info;
 
-    if (stat(path, &info) != 0) {
+    if (fstatat(at.dir_fd, at.name, &info, 0) != 0) {
         return errno;
     }
     *ret_stat = (struct io_stat){
@@ -246,12 +303,13 @@ static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_
     return 0;
 }
 
-static int file_posix_look_up(struct io *, const char *path, struct io_file *file)
+static int file_posix_look_up(struct io *io, const char *path, struct io_file *file)
 {
+    const struct kernel_path at = kernel_resolve(io, path);
     struct stat named;
     struct stat opened;
 
-    if (TEMP_FAILURE_RETRY(stat(path, &named)) != 0) {
+    if (TEMP_FAILURE_RETRY(fstatat(at.dir_fd, at.name, &named, 0)) != 0) {
         return errno;
     }
     if (!file) {
@@ -264,10 +322,11 @@ static int file_posix_look_up(struct io *, const char *path, struct io_file *fil
     return named.st_dev == opened.st_dev && named.st_ino == opened.st_ino ? 0 : ESTALE;
 }
 
-static int file_posix_space(struct io *, const char *path, struct io_space *ret_space)
+static int file_posix_space(struct io *io, const char *path, struct io_space *ret_space)
 {
+    int fd = kernel_resolve(io, path).dir_fd; /* A store is on one file system. */
     struct statfs info;
-    if (TEMP_FAILURE_RETRY(statfs(path, &info)) != 0) {
+    if (TEMP_FAILURE_RETRY(fd == AT_FDCWD ? statfs(path, &info) : fstatfs(fd, &info)) != 0) {
         return errno;
     }
     *ret_space = (struct io_space){.free_bytes = (uint64_t)info.f_bavail * (uint64_t)info.f_frsize,

@@ -49,15 +49,15 @@ bool file_posix_is_above_limit(struct io *io, int64_t end)
 
 /* A new file gets its mode from fchmod, since the umask may clear bits of the mode passed to
  * open(). */
-static int open_once(const char *path, int flags, bool make, int *ret_fd)
+static int open_once(struct kernel_path path, int flags, bool make, int *ret_fd)
 {
-    int fd = open(path, flags | (make ? O_CREAT | O_EXCL : 0), FILE_MODE);
+    int fd = openat(path.dir_fd, path.name, flags | (make ? O_CREAT | O_EXCL : 0), FILE_MODE);
     if (fd < 0) {
         return errno;
     }
     if (make && fchmod(fd, FILE_MODE) != 0) {
         int error = errno;
-        (void)unlink(path); /* Undo the creation; report the first error. */
+        (void)unlinkat(path.dir_fd, path.name, 0); /* Undo; report the first error. */
         (void)close(fd);
         return error;
     }
@@ -66,7 +66,11 @@ static int open_once(const char *path, int flags, bool make, int *ret_fd)
 }
 
 /* Open `path` and report whether this call created it. */
-static int open_or_create(const char *path, int flags, uint32_t wanted, int *ret_fd, bool *ret_made)
+static int open_or_create(struct kernel_path path,
+                          int flags,
+                          uint32_t wanted,
+                          int *ret_fd,
+                          bool *ret_made)
 {
     bool may_make = (wanted & IO_OPEN_CREATE) != 0;
     bool must_make = (wanted & IO_OPEN_EXCLUSIVE) != 0;
@@ -125,10 +129,10 @@ static int file_posix_open(struct io *io,
         mode = (flags & IO_OPEN_READ) != 0 ? O_RDWR : O_WRONLY;
     }
     file_posix_limit_refresh(io);
+    const struct kernel_path at = kernel_resolve(io, path);
     bool was_made = false;
     int fd = -1;
-    int error =
-        open_or_create(path, mode | O_CLOEXEC | O_NOCTTY | O_NONBLOCK, flags, &fd, &was_made);
+    int error = open_or_create(at, mode | O_CLOEXEC | O_NOCTTY | O_NONBLOCK, flags, &fd, &was_made);
     if (error != 0) {
         goto fail_free_file;
     }
@@ -143,7 +147,7 @@ static int file_posix_open(struct io *io,
 
 fail_close_fd:
     if (was_made) {
-        (void)unlink(path); /* Undo the creation; report the first error. */
+        (void)unlinkat(at.dir_fd, at.name, 0); /* Undo; report the first error. */
     }
     (void)close(fd);
 fail_free_file:
@@ -155,6 +159,9 @@ static void close_run(struct io_job *job)
 {
     struct file_posix *file = container_of(job, struct file_posix, close_job);
 
+    if (file->lock_page) {
+        (void)munmap(file->lock_page, 1);
+    }
     /* A sync would already have reported any error that close() can. */
     (void)close(file->fd);
     io_free(file->base.io, file);
@@ -434,6 +441,28 @@ static void lock_write_pid(struct io *io, int fd)
     }
 }
 
+/* Keep forked children from inheriting the lock of @file, which was opened from @path. A lock lasts
+ * while anything refers to its open file, and a child gets a copy of every descriptor. So let a
+ * mapping that children do not get be the only reference, and give @file another descriptor. If
+ * that fails, the descriptor goes on holding the lock. */
+static void lock_hide_from_children(struct io *io, const char *path, struct file_posix *file)
+{
+    const struct kernel_path at = kernel_resolve(io, path);
+    void *page = mmap(nullptr, 1, PROT_NONE, MAP_PRIVATE, file->fd, 0);
+    if (page == MAP_FAILED) {
+        return;
+    }
+    file->lock_page = page;
+    int fd =
+        madvise(page, 1, MADV_DONTFORK) == 0 ? openat(at.dir_fd, at.name, O_RDWR | O_CLOEXEC) : -1;
+    if (fd >= 0) {
+        (void)close(file->fd);
+        file->fd = fd;
+        /* This fails, except where a mapping does not keep the lock as it does on Linux. */
+        (void)flock(fd, LOCK_EX | LOCK_NB);
+    }
+}
+
 /* Unlike fcntl locks, flock belongs to the open file. It therefore excludes a second handle in this
  * process too, and an unrelated close() does not release it. */
 static int file_posix_lock(struct io *io,
@@ -452,7 +481,8 @@ static int file_posix_lock(struct io *io,
         file_posix_close(io, file);
         return error;
     }
-    lock_write_pid(io, fd);
+    lock_hide_from_children(io, path, container_of(file, struct file_posix, base));
+    lock_write_pid(io, file_posix_fd(file));
     *ret_file = file;
     return 0;
 }

@@ -21,6 +21,7 @@
 struct file_posix {
     struct io_file base;
     int fd;
+    void *lock_page; /* For a locked file: the mapping that holds the lock, or NULL. */
     struct io_job close_job;
 };
 

@@ -189,6 +189,9 @@ static void kernel_destroy(struct io *io)
     struct kernel *kernel = kernel_of(io);
 
     io_deinit(io);
+    if (kernel->anchor_fd >= 0) {
+        (void)close(kernel->anchor_fd);
+    }
     (void)pthread_mutex_destroy(&kernel->probe_lock);
     free(kernel);
 }
@@ -240,6 +243,7 @@ enum pyr_err io_create(const struct io_options *options,
     io_init(&kernel->base, &kernel->ops, options->seed);
     kernel->base.usage.start_ns = kernel_now_mono_ns(&kernel->base);
     set_backend(kernel, options->backend == IO_BACKEND_POSIX || refusal != 0, refusal);
+    kernel->anchor_fd = -1;
     kernel->without_direct = options->without_direct;
     kernel->block_bytes = options->block_bytes;
     atomic_init(&kernel->without_dsync, options->without_dsync);

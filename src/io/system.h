@@ -22,6 +22,15 @@ struct kernel {
     pthread_mutex_t probe_lock;      /* Guards the two below. */
     uint64_t probe_device;           /* The device queried last; 0 if none. */
     uint32_t probe_block_bytes;      /* Physical block size of probe_device. */
+    /* See kernel_anchor_dir(). The path has no final slash, and the descriptor is -1 without one. */
+    int anchor_fd;
+    char anchor_path[PATH_BYTES_MAX];
+};
+
+/* A path as the *at() system calls take it. */
+struct kernel_path {
+    int dir_fd;
+    const char *name;
 };
 
 /** Return the monotonic clock. */
@@ -41,6 +50,15 @@ static inline struct kernel *kernel_of(struct io *io)
 {
     return container_of(io, struct kernel, base);
 }
+
+/** Open the directory @path, and from now on resolve every path that starts with @path from that
+ * descriptor. Such paths then keep their meaning if the process calls chdir(), or if the directory
+ * or one of its parents is renamed. Call this at most once, before other threads use @io. Return 0
+ * or an errno value. */
+[[nodiscard]] int kernel_anchor_dir(struct io *io, const char *path);
+
+/** Return how to reach @path, which the result points into. */
+struct kernel_path kernel_resolve(struct io *io, const char *path);
 
 /** Make every other running thread of this process execute a full memory barrier before this call
  * returns. Returns false if the kernel does not allow that. */

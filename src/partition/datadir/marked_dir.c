@@ -101,6 +101,9 @@ enum pyr_err marked_dir_lock(struct io_loop *loop,
         io_loop_wait(loop, io_now_mono_ns(io) + LOCK_RETRY_NS);
         error = io_lock(io, lock_path, &holder, ret_lock);
     }
+    if (error == EWOULDBLOCK && holder == 0) {
+        return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in another process", path);
+    }
     if (error == EWOULDBLOCK) {
         return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64, path,
                        holder);

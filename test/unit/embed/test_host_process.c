@@ -197,6 +197,38 @@ TEST(host_process, does_not_change_process_wide_state)
     free(locale_before);
 }
 
+TEST(host_process, a_store_survives_chdir_and_renames)
+{
+    const struct pyr_log_options options = {.segment_bytes = 4096};
+    const char *dir = case_dir();
+    struct pyr_log *log = nullptr;
+    struct pyr_kv *kv = nullptr;
+    struct pyr_error error;
+    int before = open(".", O_PATH | O_CLOEXEC);
+    CHECK(chdir(dir) == 0 && mkdir("parent", 0700) == 0);
+    struct pyr_store *store = embed_open_store("parent/data/");
+    CHECK(rename("parent/data", "parent/moved") == 0 && rename("parent", "renamed") == 0);
+    CHECK(fchdir(before) == 0 && close(before) == 0);
+
+    CHECK_OK(pyr_store_open_log(store, "orders", 0, &options, &log, &error), error);
+    embed_append_numbered(log, 0, 100);
+    CHECK_OK(pyr_log_backup(log, embed_path(dir, "backup"), &error), error);
+    CHECK_OK(pyr_log_delete_before(log, 90, &error), error);
+    CHECK_CLOSE(log);
+    CHECK_OK(pyr_kv_open(store, "users", nullptr, &kv, &error), error);
+    CHECK_OK(pyr_kv_put(kv, "k", 1, "v", 1, &error), error);
+    CHECK_OK(pyr_kv_snapshot(kv, &error), error);
+    CHECK_CLOSE(kv);
+    CHECK_OK(pyr_kv_drop(store, "users", &error), error);
+    CHECK_CLOSE(store);
+
+    store = embed_open_store(embed_path(dir, "renamed/moved"));
+    CHECK_OK(pyr_store_open_log(store, "orders", 0, nullptr, &log, &error), error);
+    embed_expect_numbered(log, 90, 100);
+    CHECK_CLOSE(log);
+    CHECK_CLOSE(store);
+}
+
 static int open_files(void)
 {
     int count = 0;
@@ -395,6 +427,43 @@ TEST(host_process, rejects_calls_in_a_forked_child)
     embed_expect_numbered(forked.log, 0, 25);
     CHECK_CLOSE(forked.log);
     CHECK_CLOSE(forked.store);
+}
+
+/* Fork a child that does nothing until the other processes have closed the pipe @wake. */
+static pid_t fork_idle_child(const int wake[2])
+{
+    char byte = 0;
+    pid_t child = fork();
+    if (child == 0) {
+        (void)close(wake[1]);
+        _exit(read(wake[0], &byte, 1) == 0 ? 0 : 1);
+    }
+    return child;
+}
+
+TEST(host_process, an_idle_child_does_not_keep_the_lock)
+{
+    const char *dir = embed_path(case_dir(), "data");
+    int wake[2];
+    CHECK_INT(pipe(wake), 0);
+    struct pyr_store *store = embed_open_store(dir);
+    pid_t child = fork_idle_child(wake);
+    CHECK_CLOSE(store);
+
+    /* This opener exits without closing the store, and leaves an idle child too. */
+    pid_t opener = fork();
+    if (opener == 0) {
+        _exit(pyr_store_open(dir, nullptr, &store, nullptr) != PYR_OK || fork_idle_child(wake) < 0);
+    }
+    int status = embed_reap(opener);
+    enum pyr_err err = pyr_store_open(dir, nullptr, &store, nullptr);
+    (void)close(wake[0]);
+    (void)close(wake[1]);
+
+    CHECK_INT(embed_reap(child), 0);
+    CHECK_INT(status, 0);
+    CHECK_INT(err, PYR_OK);
+    CHECK_CLOSE(store);
 }
 
 struct hammer {

@@ -35,8 +35,7 @@ TEST(open, creates_a_store_readable_only_by_its_owner)
 TEST(open, a_store_fails_once_its_directory_is_lost)
 {
     static const char *const losses[] = {"rm data/pyralog.store* && sleep 0.05 && rm -rf data/*",
-                                         "rm data/pyralog.store* && sleep 0.05 && rm -rf data",
-                                         "mv data moved", "mv data moved && cp -a moved data"};
+                                         "rm data/pyralog.store* && sleep 0.05 && rm -rf data"};
 
     static const enum pyr_sync policies[] = {PYR_SYNC_ALWAYS, PYR_SYNC_OS};
 
@@ -64,7 +63,7 @@ TEST(open, a_store_fails_once_its_directory_is_lost)
         CHECK_ERR(pyr_log_close(log, &error), PYR_ERR_FAILED, error);
 
         (void)snprintf(command, sizeof command,
-                       "cd '%s' && find . -path './data*' -ls | cmp - before && rm -rf data moved",
+                       "cd '%s' && find . -path './data*' -ls | cmp - before && rm -rf data",
                        parent);
         CHECK_INT(system(command), 0);
     }
