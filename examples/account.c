@@ -56,8 +56,11 @@ static enum pyr_err change(struct pyr_producer *producer,
         }
         if (err == PYR_OK) {
             struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
-            struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = end};
-            err = pyr_producer_append_if(producer, &append, NULL, error);
+            struct pyr_append append = {.records = &record,
+                                        .record_count = 1,
+                                        .has_expected_end = true,
+                                        .expected_end = end};
+            err = pyr_producer_append_batch(producer, 0, &append, NULL, error);
         }
     }
     if (err == PYR_OK) {
@@ -86,7 +89,7 @@ int main(int argument_count, char **arguments)
         err = pyr_consumer_open(client, NULL, &consumer, &error);
     }
     if (err == PYR_OK) {
-        err = pyr_consumer_assign(consumer, "account", 0, PYR_READ_FIRST, &error);
+        err = pyr_consumer_assign(consumer, "account", 0, PYR_READ_FIRST, -1, &error);
     }
     if (err == PYR_OK) {
         err = change(producer, consumer, amount, &error);
@@ -94,8 +97,11 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
-    pyr_client_close(client);
+    if (pyr_consumer_close(consumer, &error) != PYR_OK ||
+        pyr_producer_close(producer, &error) != PYR_OK ||
+        pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

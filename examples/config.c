@@ -20,10 +20,7 @@ static enum pyr_err open_table(struct pyr_client *client,
                                struct pyr_kv **ret_kv,
                                struct pyr_error *error)
 {
-    struct pyr_topic_options options;
-    pyr_topic_options_init(&options);
-    options.table.is_enabled = true;
-    options.partitions = 3;
+    struct pyr_topic_options options = {.is_table = true, .partitions = 3};
     enum pyr_err err = pyr_topic_create(client, "settings", &options, error);
     if (err != PYR_OK && err != PYR_ERR_EXISTS) {
         return err;
@@ -122,10 +119,9 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    if (pyr_kv_close(kv, &error) != PYR_OK) {
+    if (pyr_kv_close(kv, &error) != PYR_OK || pyr_client_close(client, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }
-    pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

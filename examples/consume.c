@@ -40,7 +40,7 @@ int main(int argument_count, char **arguments)
         err = pyr_consumer_open(client, NULL, &consumer, &error);
     }
     if (err == PYR_OK) {
-        err = pyr_consumer_assign(consumer, topic, PYR_PARTITION_ALL, PYR_READ_FIRST, &error);
+        err = pyr_consumer_assign(consumer, topic, PYR_PARTITION_ALL, PYR_READ_FIRST, -1, &error);
     }
     struct pyr_batch batch;
     while (err == PYR_OK && printed < wanted) {
@@ -53,7 +53,10 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_consumer_close(consumer);
-    pyr_client_close(client);
+    if (pyr_consumer_close(consumer, &error) != PYR_OK ||
+        pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

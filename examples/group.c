@@ -9,17 +9,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+static void on_assigned(void *ctx, const struct pyr_progress *partitions, size_t count)
 {
     (void)ctx;
-    fprintf(stderr, "assigned %s-%u at offset %lld\n", topic, partition,
-            (long long)(offset >= 0 ? offset : 0));
+    for (size_t index = 0; index < count; index++) {
+        const struct pyr_progress *row = &partitions[index];
+        fprintf(stderr, "assigned %s-%u at offset %lld\n", row->topic, row->partition,
+                (long long)(row->committed >= 0 ? row->committed : 0));
+    }
 }
 
-static void on_revoked(void *ctx, bool is_lost)
+static void on_revoked(void *ctx, const struct pyr_progress *partitions, size_t count, bool is_lost)
 {
     (void)ctx;
-    fprintf(stderr, is_lost ? "partitions lost\n" : "partitions revoked\n");
+    for (size_t index = 0; index < count; index++) {
+        fprintf(stderr, "%s %s-%u\n", is_lost ? "lost" : "revoked", partitions[index].topic,
+                partitions[index].partition);
+    }
 }
 
 /* Print a polled batch and return its record count. */
@@ -42,12 +48,10 @@ int main(int argument_count, char **arguments)
     struct pyr_error error;
     struct pyr_client *client = NULL;
     struct pyr_consumer *consumer = NULL;
-    struct pyr_group_options options;
-    pyr_group_options_init(&options);
-    options.topics = topics;
-    options.topic_count = 1;
-    options.on_assigned = on_assigned;
-    options.on_revoked = on_revoked;
+    struct pyr_group_options options = {.topics = topics,
+                                        .topic_count = 1,
+                                        .on_assigned = on_assigned,
+                                        .on_revoked = on_revoked};
 
     enum pyr_err err = pyr_client_open(addresses, NULL, &client, &error);
     if (err == PYR_OK) {
@@ -64,12 +68,15 @@ int main(int argument_count, char **arguments)
 
     /* Commit, so that the next consumer starts after the printed records. */
     if (err == PYR_OK) {
-        err = pyr_consumer_commit(consumer, &error);
+        err = pyr_consumer_commit(consumer, -1, &error);
     }
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_consumer_close(consumer);
-    pyr_client_close(client);
+    if (pyr_consumer_close(consumer, &error) != PYR_OK ||
+        pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

@@ -43,6 +43,9 @@ int main(int argument_count, char **arguments)
         fprintf(stderr, "%s\n", error.message);
     }
     pyr_groups_free(groups);
-    pyr_client_close(client);
+    if (pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

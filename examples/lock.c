@@ -24,9 +24,7 @@ static enum pyr_err open_table(struct pyr_client *client,
                                struct pyr_kv **ret_kv,
                                struct pyr_error *error)
 {
-    struct pyr_topic_options options;
-    pyr_topic_options_init(&options);
-    options.table.is_enabled = true;
+    struct pyr_topic_options options = {.is_table = true};
     enum pyr_err err = pyr_topic_create(client, "locks", &options, error);
     if (err != PYR_OK && err != PYR_ERR_EXISTS) {
         return err;
@@ -51,7 +49,7 @@ static enum pyr_err acquire(struct pyr_kv *kv,
         poll(NULL, 0, RETRY_MS);
     }
     if (err == PYR_OK) {
-        *ret_token = receipt.offset;
+        *ret_token = receipt.offset + 1; /* A token must be positive, unlike the version. */
     }
     return err;
 }
@@ -63,7 +61,7 @@ static enum pyr_err release(struct pyr_kv *kv, int64_t token, struct pyr_error *
                                   .key_bytes = 6,
                                   .kind = PYR_KV_DELETE,
                                   .condition = PYR_KV_IF_VERSION,
-                                  .version = token};
+                                  .version = token - 1};
     enum pyr_err err = pyr_kv_write(kv, &write, 1, NULL, error);
     return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }
@@ -71,9 +69,7 @@ static enum pyr_err release(struct pyr_kv *kv, int64_t token, struct pyr_error *
 /* Append the input lines to the topic "report", which checks @token on every append. */
 static enum pyr_err write_report(struct pyr_client *client, int64_t token, struct pyr_error *error)
 {
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.token = token;
+    struct pyr_producer_options options = {.token = token};
     struct pyr_producer *producer = NULL;
     enum pyr_err err = pyr_topic_create(client, "report", NULL, error);
     if (err == PYR_OK || err == PYR_ERR_EXISTS) {
@@ -91,8 +87,8 @@ static enum pyr_err write_report(struct pyr_client *client, int64_t token, struc
         struct pyr_record record = {.value = line, .value_bytes = strcspn(line, "\n")};
         err = pyr_producer_append(producer, 0, &record, NULL, error);
     }
-    pyr_producer_close(producer);
-    return err;
+    enum pyr_err closed = pyr_producer_close(producer, err == PYR_OK ? error : NULL);
+    return err == PYR_OK ? closed : err;
 }
 
 int main(int argument_count, char **arguments)
@@ -120,10 +116,9 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    if (pyr_kv_close(kv, &error) != PYR_OK) {
+    if (pyr_kv_close(kv, &error) != PYR_OK || pyr_client_close(client, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }
-    pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

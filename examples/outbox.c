@@ -22,10 +22,7 @@ static enum pyr_err open_table(struct pyr_client *client,
                                struct pyr_kv **ret_kv,
                                struct pyr_error *error)
 {
-    struct pyr_topic_options options;
-    pyr_topic_options_init(&options);
-    options.table.is_enabled = true;
-    options.partitions = 3;
+    struct pyr_topic_options options = {.is_table = true, .partitions = 3};
     enum pyr_err err = pyr_topic_create(client, "purchases", &options, error);
     if (err != PYR_OK && err != PYR_ERR_EXISTS) {
         return err;
@@ -90,8 +87,8 @@ static enum pyr_err relay(struct pyr_client *client, struct pyr_kv *kv, struct p
         err = pyr_kv_scan_error(reader, error);
     }
     pyr_kv_reader_close(reader);
-    pyr_producer_close(producer);
-    return err;
+    enum pyr_err closed = pyr_producer_close(producer, err == PYR_OK ? error : NULL);
+    return err == PYR_OK ? closed : err;
 }
 
 int main(int argument_count, char **arguments)
@@ -112,10 +109,9 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    if (pyr_kv_close(kv, &error) != PYR_OK) {
+    if (pyr_kv_close(kv, &error) != PYR_OK || pyr_client_close(client, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }
-    pyr_client_close(client);
     return err == PYR_OK ? 0 : 1;
 }

@@ -32,7 +32,7 @@ static enum pyr_err append_lines(struct pyr_producer *producer, struct pyr_error
         record.value_bytes = strcspn(line, "\n");
         err = pyr_producer_start(producer, 0, &record, NULL, NULL, error);
     }
-    return err == PYR_OK ? pyr_producer_flush(producer, error) : err;
+    return err == PYR_OK ? pyr_producer_flush(producer, -1, error) : err;
 }
 
 int main(int argument_count, char **arguments)
@@ -56,7 +56,10 @@ int main(int argument_count, char **arguments)
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_producer_close(producer);
-    pyr_client_close(client);
+    if (pyr_producer_close(producer, &error) != PYR_OK ||
+        pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return err == PYR_OK ? 0 : 1;
 }

@@ -48,9 +48,12 @@ static void finish_drain(struct service *service)
     if (service->state != DRAINING || stat.records_pending > 0) {
         return;
     }
-    if (!service->has_lost_output &&
-        pyr_consumer_commit_start(service->consumer, &error) != PYR_OK) {
-        fprintf(stderr, "%s\n", error.message);
+    if (!service->has_lost_output) {
+        /* After PYR_ERR_TIMEOUT, the commit goes on in the background. */
+        enum pyr_err err = pyr_consumer_commit(service->consumer, 0, &error);
+        if (err != PYR_OK && err != PYR_ERR_TIMEOUT) {
+            fprintf(stderr, "%s\n", error.message);
+        }
     }
     service->state = service->is_stopping ? LEAVING : RUNNING;
 
@@ -117,16 +120,6 @@ static void on_delivered(void *ctx,
     }
 }
 
-static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
-{
-    struct service *service = ctx;
-    (void)offset;
-
-    if (service->state != RUNNING) {
-        pyr_consumer_pause(service->consumer, topic, (int32_t)partition);
-    }
-}
-
 static void process(struct service *service, const struct pyr_batch *batch)
 {
     struct pyr_error error;
@@ -148,7 +141,7 @@ static void process(struct service *service, const struct pyr_batch *batch)
         if (err == PYR_ERR_BUSY) {
             /* The producer is full. Seek back to this record, to get it again after the drain. */
             err = pyr_consumer_assign(service->consumer, service->input, (int32_t)batch->partition,
-                                      input->offset, &error);
+                                      input->offset, 0, &error);
         }
         if (err != PYR_OK) {
             fail_output(service, &error);
@@ -168,7 +161,7 @@ static void on_consumer_ready(uv_poll_t *poll, int status, int events)
     (void)events;
 
     if (service->state == LEAVING) {
-        err = pyr_consumer_leave_within(service->consumer, 0, &error);
+        err = pyr_consumer_leave(service->consumer, 0, &error);
         if (err != PYR_ERR_TIMEOUT) {
             service->status |= err != PYR_OK;
             uv_stop(poll->loop);
@@ -204,17 +197,11 @@ static enum pyr_err service_open(struct service *service,
                                  const char *output,
                                  struct pyr_error *error)
 {
-    struct pyr_producer_options producing;
-    pyr_producer_options_init(&producing);
-    producing.is_polled = 1;
+    struct pyr_producer_options producing = {.is_polled = true};
 
-    struct pyr_group_options group;
-    pyr_group_options_init(&group);
-    group.topics = &service->input;
-    group.topic_count = 1;
-    group.commit_ms = 0;
-    group.on_assigned = on_assigned;
-    group.ctx = service;
+    struct pyr_group_options group = {.topics = &service->input,
+                                      .topic_count = 1,
+                                      .commit_ms = PYR_OFF};
 
     int producer_fd;
     int consumer_fd;
@@ -222,7 +209,7 @@ static enum pyr_err service_open(struct service *service,
         pyr_producer_descriptor(service->producer, &producer_fd, error) != PYR_OK ||
         pyr_consumer_open(client, NULL, &service->consumer, error) != PYR_OK ||
         pyr_consumer_descriptor(service->consumer, &consumer_fd, error) != PYR_OK ||
-        pyr_consumer_join_start(service->consumer, "measurers", &group, error) != PYR_OK) {
+        pyr_consumer_join(service->consumer, "measurers", &group, error) != PYR_OK) {
         return error->code;
     }
 
@@ -239,10 +226,11 @@ static enum pyr_err service_open(struct service *service,
     return PYR_OK;
 }
 
-static void service_close(struct service *service)
+static enum pyr_err service_close(struct service *service,
+                                  struct pyr_client *client,
+                                  struct pyr_error *error)
 {
     struct pyr_consumer_stats stat;
-    struct pyr_error error;
 
     uv_close((uv_handle_t *)&service->producer_poll, NULL);
     uv_close((uv_handle_t *)&service->consumer_poll, NULL);
@@ -250,12 +238,12 @@ static void service_close(struct service *service)
     printf("read %llu records\n", (unsigned long long)stat.records);
 
     /* Give up whatever the shutdown has not finished, so that closing does not wait for it. */
-    pyr_producer_cancel(service->producer);
-    if (pyr_consumer_leave_within(service->consumer, 0, &error) != PYR_OK) {
-        fprintf(stderr, "%s\n", error.message);
+    pyr_client_cancel(client);
+    if (pyr_producer_close(service->producer, error) != PYR_OK ||
+        pyr_consumer_close(service->consumer, error) != PYR_OK) {
+        return error->code;
     }
-    pyr_producer_close(service->producer);
-    pyr_consumer_close(service->consumer);
+    return pyr_client_close(client, error);
 }
 
 int main(int argument_count, char **arguments)
@@ -264,11 +252,10 @@ int main(int argument_count, char **arguments)
     const char *output = argument_count > 3 ? arguments[3] : "lengths";
     static struct service service;
     struct pyr_client *client = NULL;
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     struct pyr_error error;
 
     service.input = argument_count > 2 ? arguments[2] : "words";
-    pyr_client_options_init(&options);
     options.logger = on_log;
     if (pyr_client_open(addresses, &options, &client, &error) != PYR_OK ||
         service_open(&service, client, output, &error) != PYR_OK) {
@@ -276,7 +263,9 @@ int main(int argument_count, char **arguments)
         return 1;
     }
     uv_run(uv_default_loop(), UV_RUN_DEFAULT);
-    service_close(&service);
-    pyr_client_close(client);
+    if (service_close(&service, client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return service.status;
 }

@@ -25,18 +25,19 @@
  * the CPU profiler, it installs no signal handlers and keeps no global state. A failed internal
  * assertion aborts the process.
  *
- * Errors, records, the embedded log, tables, opening a client, the producer and the consumer are
- * stable. A program that uses only these runs with every later libpyralog.so.1, without being
- * recompiled. Later versions can add functions, fields and enum values, including error codes.
+ * Errors, records, the embedded log, tables, opening a client, creating a topic, the producer and
+ * the consumer are stable. A program that uses only these runs with every later libpyralog.so.1,
+ * without being recompiled. Later versions can add functions, fields and enum values, including
+ * error codes.
  *
  * No stable struct ever changes its size. Options and results have a field named `reserved`, from
  * which later versions take the space for new fields. Never read or set it. If a struct that you
  * pass to the library has no init function, start from zeros, as a designated initializer does.
  * Stable structs without `reserved`, such as pyr_record and pyr_error, are frozen.
  *
- * The administration of topics, replicas and groups, SQL, Arrow and profiling are unstable, and
- * their headers say so. They can change in any minor release. The loader refuses to start a program
- * that uses them with the library of another minor release; recompile the program, or link
+ * The other administration of topics, replicas and groups, SQL, Arrow and profiling are unstable,
+ * and their headers say so. They can change in any minor release. The loader refuses to start a
+ * program that uses them with the library of another minor release; recompile the program, or link
  * statically.
  */
 #ifndef PYRALOG_H

@@ -89,11 +89,10 @@ static struct pyr_client *native_client(struct application *application)
 
 static void native_open_producer(struct application *application)
 {
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
     struct pyr_error error;
-    pyr_producer_options_init(&options);
-    options.is_polled = 1;
-    options.linger_ms = application->load.is_serial ? 0 : LINGER_MS;
+    options.is_polled = true;
+    options.linger_ms = application->load.is_serial ? PYR_OFF : LINGER_MS;
     options.batch_bytes = application->load.is_paced ? 65536 : 1000000;
     bench_must(pyr_producer_open(native_client(application), application->topic, &options,
                                  &application->producer, &error),
@@ -125,9 +124,8 @@ static void native_poll(struct application *application, int timeout_ms)
 static void native_open_consumer(struct application *application)
 {
     const char *topic = application->topic;
-    struct pyr_group_options options;
+    struct pyr_group_options options = {0};
     struct pyr_error error;
-    pyr_group_options_init(&options);
     options.topics = &topic;
     options.topic_count = 1;
     bench_must(
@@ -151,9 +149,10 @@ static uint64_t native_consume(struct application *application, int timeout_ms)
 
 static void native_close(struct application *application)
 {
-    pyr_consumer_close(application->consumer);
-    pyr_producer_close(application->producer);
-    pyr_client_close(application->client);
+    struct pyr_error error;
+    bench_must(pyr_consumer_close(application->consumer, &error), &error, "close a consumer");
+    bench_must(pyr_producer_close(application->producer, &error), &error, "close a producer");
+    bench_must(pyr_client_close(application->client, &error), &error, "close a client");
     application->consumer = nullptr;
     application->producer = nullptr;
     application->client = nullptr;
@@ -447,9 +446,8 @@ static double measure_on_new_topic(const struct library *library,
                                    double seconds)
 {
     struct application application = {library, load, .value = bench_memory(VALUE_BYTES_MAX)};
-    struct pyr_topic_options options;
+    struct pyr_topic_options options = {0};
     struct pyr_error error;
-    pyr_topic_options_init(&options);
     options.partitions = load.partitions;
     (void)snprintf(application.topic, sizeof application.topic, "%s-%llu", library->name,
                    (unsigned long long)bench_now_ns());

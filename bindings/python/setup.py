@@ -30,7 +30,7 @@ SOURCE = (
     "".join(f"#include <pyralog/{name}.h>\n" for name in ("arrow", "client", "consumer", "kv", "log", "producer")) + "#include <page.h>\n"
 )
 CALLBACK = 'extern "Python" void on_delivered(void *, const struct pyr_receipt *, const struct pyr_error *);'  # See aio.py.
-MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_END_ANY", "PYR_KV_KEEP_TTL")
+MACROS = ("PYR_READ_FIRST", "PYR_READ_END", "PYR_PARTITION_ANY", "PYR_PARTITION_ALL", "PYR_OFF", "PYR_KV_KEEP_TTL")
 
 
 def run(*command, stdin=""):

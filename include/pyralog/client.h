@@ -6,7 +6,6 @@
 #define PYRALOG_CLIENT_H
 
 #include <pyralog/base.h>
-#include <pyralog/table.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -26,21 +25,30 @@ extern "C" {
  *         fprintf(stderr, "%s\n", error.message);
  *         return 1;
  *     }
- *     struct pyr_cluster *cluster;
- *     if (pyr_cluster_read(client, NULL, &cluster, &error) == PYR_OK) {
- *         printf("%zu nodes, %zu topics\n", cluster->node_count, cluster->topic_count);
- *         pyr_cluster_free(cluster);
+ *     if (pyr_client_close(client, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
  *     }
- *     pyr_client_close(client);
  *
  * A call that changes the cluster has one of three outcomes:
  *
- *   PYR_OK            the change was made
- *   PYR_ERR_TIMEOUT   unknown: the request was sent, but no response came in time
- *   any other error   the change was not made
+ *   PYR_OK                    the change was made
+ *   PYR_ERR_OUTCOME_UNKNOWN   the request was sent, and the change may or may not have been made
+ *   any other error           the change was not made
  *
- * A client belongs to the process that opened it. In a forked child, calls return PYR_ERR_FORKED
- * and closing does nothing. The client's threads block all signals.
+ * Any call that waits for the cluster can fail with these errors:
+ *
+ *   PYR_ERR_UNREACHABLE   no node can be reached; the message has the last connection error
+ *   PYR_ERR_NOT_LEADER    the partition had no leader, or the cluster no controller, in time
+ *   PYR_ERR_BUSY          the client or the node had no space for the request in time
+ *   PYR_ERR_TIMEOUT       the time ran out, and the call can be repeated
+ *   PYR_ERR_CANCELED      pyr_client_cancel was called
+ *
+ * Every request to a node ends within the client's `timeout_ms`. Some calls also have a parameter
+ * @timeout_ms: with 0, they never wait for the network, and a negative value sets no limit of its
+ * own.
+ *
+ * A client belongs to the process that opened it. In a forked child, all calls, including those
+ * that close, return PYR_ERR_FORKED. The client's threads block all signals.
  */
 
 /* How important a line of a client's log is. */
@@ -55,14 +63,14 @@ enum pyr_severity {
  * block. */
 typedef void pyr_logger(void *ctx, enum pyr_severity severity, const char *line);
 
-/* Client options. Initialize them with pyr_client_options_init, then change what you need. */
+/* Client options. In each field, 0 or NULL selects the default. */
 struct pyr_client_options {
     const char *name;    /* Client name shown in the nodes' logs. Copied. */
-    uint32_t timeout_ms; /* Default timeout for calls that do not take one. */
+    uint32_t timeout_ms; /* How long a request may take, including its retries. Default: 30 s. */
     /* Connections to each node. Consumers use a separate set of connections of the same size. More
-     * than 1 can help at throughputs above 1 GB/s. */
+     * than the default of 1 can help at throughputs above 1 GB/s. */
     uint32_t connections;
-    uint64_t memory_bytes_max; /* Limit on memory for in-flight requests and responses. */
+    uint64_t memory_bytes_max; /* Memory limit for requests and responses. Default: 96 MiB. */
     /* PEM file with the certificate authorities to trust. If it is set, every connection uses TLS,
      * and a node's certificate must name the host in its address. NULL: plaintext. */
     const char *tls_ca_file;
@@ -107,9 +115,6 @@ struct pyr_client_stats {
 
 struct pyr_client;
 
-/** Set @options to the defaults: a timeout of 30 s, one connection per node, and 96 MiB. */
-PYR_API void pyr_client_options_init(struct pyr_client_options *options);
-
 /**
  * Open a client. @addresses lists bootstrap nodes as "host:port,host:port"; the default port is
  * 9192.
@@ -124,8 +129,20 @@ PYR_API enum pyr_err pyr_client_open(const char *addresses,
                                      struct pyr_client **ret_client,
                                      struct pyr_error *reterr);
 
-/** Close @client (NULL does nothing). Close its producers and consumers first. */
-PYR_API void pyr_client_close(struct pyr_client *client);
+/** Close @client (NULL does nothing). No other call on it may be running. PYR_ERR_INVALID: one of
+ * its handles, such as a producer, is still open, which the message names. The client then stays
+ * open. */
+PYR_API enum pyr_err pyr_client_close(struct pyr_client *client, struct pyr_error *reterr);
+
+/**
+ * End all current and later waits for the cluster, in every call on @client and on its producers,
+ * consumers and tables, so that the program can exit at once. This cannot be undone. Does not
+ * block. Thread-safe, but a signal handler must not call it.
+ *
+ * The calls and pending records fail with PYR_ERR_CANCELED, or with PYR_ERR_OUTCOME_UNKNOWN if they
+ * have sent a change. The handles must still be closed, which then does not wait for the network.
+ */
+PYR_API void pyr_client_cancel(struct pyr_client *client);
 
 /** Fill @ret_stat with the statistics of @client, or with zeros in a forked child. Thread-safe.
  * Does not block. */
@@ -134,65 +151,62 @@ PYR_API void pyr_client_stat(struct pyr_client *client, struct pyr_client_stats 
 /*
  * -- Topics --
  *
- * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ * A topic's settings say how its records are stored, and for how long. They have the same names as
+ * in Kafka and in the command line; docs/reference/topic-configuration.md lists them. Settings that
+ * are not given come from the nodes' configuration.
  *
- * A topic's options say how its records are stored: on how many nodes, and how many of them must
- * have a record before it is acknowledged. Options left at their defaults come from the nodes'
- * configuration.
- *
- *     struct pyr_topic_options options;
- *     pyr_topic_options_init(&options);
- *     options.partitions = 3;
+ *     const struct pyr_config week = {.name = "retention.ms", .value = "604800000"};
+ *     struct pyr_topic_options options = {.partitions = 3, .configs = &week, .config_count = 1};
  *     enum pyr_err err = pyr_topic_create(client, "fruit", &options, &error);
  *     if (err != PYR_OK && err != PYR_ERR_EXISTS) {
  *         fprintf(stderr, "%s\n", error.message);
  *     }
- *     if (pyr_topic_delete(client, "fruit", &error) == PYR_OK) {
- *         puts("deleted");
- *     }
  */
 
-/* The size of a table's list of indexes, including the terminating NUL. */
-#define PYR_TABLE_INDEXES_BYTES 256
-
-/* The options that make a compacted topic a table, which the nodes serve by key. */
-struct pyr_table_options {
-    /* Serve the topic as a table. Its cleanup policy must be PYR_CLEANUP_COMPACT, which is the
-     * default for a new table. Its partition count and partitioner cannot change. */
-    bool is_enabled;
-    enum pyr_table_partitioner partitioner;
-    uint64_t memory_bytes; /* Memory limit of each replica of a partition; 0: the node decides. */
-    /* Up to 8 secondary indexes, separated by commas. Each is NAME:text[:FIELD],
-     * NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT, as in "city:text:address.city,age:number". */
-    char indexes[PYR_TABLE_INDEXES_BYTES];
+/* A topic setting by name. */
+struct pyr_config {
+    const char *name;
+    const char *value; /* NULL selects the setting's default. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[2];
 };
 
-/* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */
+/* Topic options. In each field, 0 or NULL selects the default. */
 struct pyr_topic_options {
-    uint32_t partitions;   /* Can be increased later, which remaps some keys. */
-    uint32_t replicas;     /* Replication factor; 0: the cluster's default. */
-    uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: the default. */
-    uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: the default. */
-    /* Let a failover lose acknowledged records instead of waiting for more replicas. Applies only
-     * if write_quorum + read_quorum <= replicas. */
-    bool unclean_election;
-    /* The sync policy decides when a replica counts toward write_quorum. With PYR_SYNC_ALWAYS, it
-     * counts after fsync. With PYR_SYNC_BATCH and PYR_SYNC_OS, it counts once it has the record in
-     * memory, so an acknowledged record can be lost if all of those replicas crash before they
-     * sync. */
-    enum pyr_sync sync;
-    /* Longest delay before fsync with PYR_SYNC_BATCH or PYR_SYNC_OS; 0: the default. */
-    uint32_t sync_interval_ms;
-    uint64_t segment_bytes; /* Segment file size; 0: the default. */
-    uint64_t retention_ms;  /* Delete older records; 0: unlimited (on create: the default). */
-    /* Delete the oldest records above this size; 0: unlimited (on create: the default). */
-    uint64_t retention_bytes;
-    enum pyr_cleanup cleanup_policy; /* PYR_CLEANUP_COMPACT allows no retention limits. */
-    struct pyr_compaction compaction;
-    struct pyr_table_options table;
-    /* Set by pyr_cluster_read. pyr_topic_alter fails if the topic has changed since. */
-    uint64_t version;
+    uint32_t partitions; /* Default: 1. It can be increased later, which remaps some keys. */
+    uint32_t replicas;   /* The replication factor. Default: the cluster's. */
+    /* Serve the topic as a key-value table; see pyr_kv_connect. A table is compacted, and its
+     * partition count cannot change. The same as the setting "pyralog.table". */
+    bool is_table;
+    const struct pyr_config *configs;
+    size_t config_count;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
+
+/**
+ * Create the topic @name and wait until it accepts appends. @options may be NULL. Thread-safe.
+ *
+ * PYR_ERR_EXISTS: the topic already exists. PYR_ERR_INVALID: the name or an option is invalid, such
+ * as more replicas than nodes. PYR_ERR_OUTCOME_UNKNOWN: the topic may or may not be created, or it
+ * exists but a partition has no leader yet; the message says which.
+ */
+PYR_API enum pyr_err pyr_topic_create(struct pyr_client *client,
+                                      const char *name,
+                                      const struct pyr_topic_options *options,
+                                      struct pyr_error *reterr);
+
+/*
+ * -- Administration --
+ *
+ * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ *
+ *     struct pyr_cluster *cluster;
+ *     if (pyr_cluster_read(client, NULL, &cluster, &error) == PYR_OK) {
+ *         printf("%zu nodes, %zu topics\n", cluster->node_count, cluster->topic_count);
+ *         pyr_cluster_free(cluster);
+ *     }
+ */
 
 /* A node of the cluster. */
 struct pyr_node {
@@ -209,12 +223,13 @@ struct pyr_partition {
     size_t replica_count;
 };
 
-/* A topic. */
+/* A topic. pyr_topic_settings_read returns its settings. */
 struct pyr_topic {
     const char *name;
-    struct pyr_topic_options options;
-    /* options.partitions entries, indexed by partition number. */
-    const struct pyr_partition *partitions;
+    const struct pyr_partition *partitions; /* Indexed by partition number. */
+    uint32_t partition_count;
+    uint32_t replicas; /* The replication factor. */
+    bool is_table;
 };
 
 /* A snapshot of the cluster metadata. */
@@ -231,7 +246,7 @@ struct pyr_cluster {
  * Blocks.
  *
  * The caller must free the result with pyr_cluster_free. PYR_ERR_NOT_FOUND: the topic does not
- * exist. PYR_ERR_IO: no node is reachable; the message has the last connection error.
+ * exist.
  */
 PYR_API enum pyr_err pyr_cluster_read(struct pyr_client *client,
                                       const char *topic,
@@ -241,58 +256,18 @@ PYR_API enum pyr_err pyr_cluster_read(struct pyr_client *client,
 /** Free @cluster and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_cluster_free(struct pyr_cluster *cluster);
 
-/** Set @options to the defaults: one partition, and the cluster's defaults for the rest. */
-PYR_API void pyr_topic_options_init(struct pyr_topic_options *options);
-
 /**
- * Create the topic @name and wait until it accepts appends. Thread-safe.
+ * Apply @options to the topic @name, all or none. A field that is 0, and a setting that is not
+ * listed, stay as they are. If `replicas` changes, the quorums that are not listed follow it, as
+ * for a new topic. If this adds partitions, wait until they accept appends. Thread-safe. Blocks.
  *
- * @options may be NULL. PYR_ERR_EXISTS: the topic already exists. PYR_ERR_INVALID: the name or an
- * option is invalid, such as more replicas than nodes. PYR_ERR_TIMEOUT: the topic may or may not be
- * created, or it exists but a partition has no leader yet; the message says which.
- */
-PYR_API enum pyr_err pyr_topic_create(struct pyr_client *client,
-                                      const char *name,
-                                      const struct pyr_topic_options *options,
-                                      struct pyr_error *reterr);
-
-/**
- * Change the options of the topic @name. Read @options with pyr_cluster_read and modify them.
- * If `replicas` changes, the quorums that the caller has not changed follow it, as for a new topic.
- * If this adds partitions, wait until they accept appends. Thread-safe. Blocks.
- *
- * PYR_ERR_CONDITION: the topic has changed since it was read. PYR_ERR_UNSUPPORTED: an option cannot
- * be changed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is unknown.
+ * PYR_ERR_INVALID: a name or a value is invalid. PYR_ERR_UNSUPPORTED: an option cannot be changed.
+ * PYR_ERR_NOT_FOUND: the topic does not exist.
  */
 PYR_API enum pyr_err pyr_topic_alter(struct pyr_client *client,
                                      const char *name,
                                      const struct pyr_topic_options *options,
                                      struct pyr_error *reterr);
-
-/* A topic setting by name, such as {"retention.ms", "60000"}. Every setting is available in this
- * form; docs/reference/topic-configuration.md lists them. */
-struct pyr_config {
-    const char *name;
-    const char *value; /* NULL resets the setting to its default. */
-};
-
-/** Like pyr_topic_create, with the @count settings in @configs, which take precedence over
- * @options. */
-PYR_API enum pyr_err pyr_topic_create_with(struct pyr_client *client,
-                                           const char *name,
-                                           const struct pyr_topic_options *options,
-                                           const struct pyr_config *configs,
-                                           size_t count,
-                                           struct pyr_error *reterr);
-
-/** Change the @count settings in @configs on the topic @name, all or none. Thread-safe. Blocks.
- * PYR_ERR_INVALID: a name or a value is invalid. PYR_ERR_NOT_FOUND: the topic does not exist.
- * PYR_ERR_TIMEOUT: the outcome is unknown. */
-PYR_API enum pyr_err pyr_topic_configure(struct pyr_client *client,
-                                         const char *name,
-                                         const struct pyr_config *configs,
-                                         size_t count,
-                                         struct pyr_error *reterr);
 
 /** Return whether the topic setting @name is accepted for Kafka's tools, but never has an
  * effect. */
@@ -319,15 +294,14 @@ PYR_API enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
 PYR_API void pyr_topic_settings_free(struct pyr_topic_setting *settings);
 
 /** Delete the topic @name and its records. pyr_topic_restore can undo this for a limited time.
- * Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
- * unknown. */
+ * Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. */
 PYR_API enum pyr_err pyr_topic_delete(struct pyr_client *client,
                                       const char *name,
                                       struct pyr_error *reterr);
 
 /** Restore the deleted topic @name with all its records. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: no
  * such topic was deleted, or its grace period has expired. PYR_ERR_EXISTS: the name has been
- * reused. PYR_ERR_TIMEOUT: the outcome is unknown. */
+ * reused. */
 PYR_API enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                        const char *name,
                                        struct pyr_error *reterr);
@@ -336,7 +310,7 @@ PYR_API enum pyr_err pyr_topic_restore(struct pyr_client *client,
  * start offset. A consumer that reaches the deleted range is told which offsets are missing (see
  * enum pyr_gap). Thread-safe. Blocks.
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_OUT_OF_RANGE: @offset is past the
- * acknowledged records. PYR_ERR_TIMEOUT: the outcome is unknown. */
+ * acknowledged records. */
 PYR_API enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                              const char *topic,
                                              uint32_t partition,
@@ -398,8 +372,7 @@ PYR_API void pyr_replicas_free(struct pyr_replicas *replicas);
  *
  * PYR_ERR_INVALID: @nodes is not a valid replica set. PYR_ERR_CONDITION: a concurrent request
  * changed the assignment. PYR_ERR_BUSY: a required node is not responding, or too many replicas are
- * being removed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
- * unknown.
+ * being removed. PYR_ERR_NOT_FOUND: the topic does not exist.
  */
 PYR_API enum pyr_err pyr_replicas_move(struct pyr_client *client,
                                        const char *topic,
@@ -414,8 +387,8 @@ PYR_API enum pyr_err pyr_replicas_move(struct pyr_client *client,
  * continue. The cluster may later return leadership to the preferred leader: see pyr_replicas_move.
  *
  * PYR_ERR_INVALID: @node has no replica, or is not yet a voter. PYR_ERR_CONDITION: @node, or every
- * follower, is not responding. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the
- * transfer may still complete.
+ * follower, is not responding. PYR_ERR_NOT_FOUND: the topic does not exist.
+ * PYR_ERR_OUTCOME_UNKNOWN: the transfer may still complete.
  */
 PYR_API enum pyr_err pyr_leader_move(struct pyr_client *client,
                                      const char *topic,
@@ -430,7 +403,7 @@ PYR_API enum pyr_err pyr_leader_move(struct pyr_client *client,
  * must release with free. Thread-safe. Blocks.
  *
  * PYR_ERR_NOT_FOUND: the operation, or its topic or group, does not exist. PYR_ERR_INVALID: an
- * argument is unknown or malformed. PYR_ERR_TIMEOUT: the outcome is unknown.
+ * argument is unknown or malformed.
  */
 PYR_API enum pyr_err pyr_admin_call(struct pyr_client *client,
                                     const char *operation,

@@ -23,7 +23,7 @@ struct pyr_client;
  *     struct pyr_consumer *consumer;
  *     enum pyr_err err = pyr_consumer_open(client, NULL, &consumer, &error);
  *     if (err == PYR_OK) {
- *         err = pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, &error);
+ *         err = pyr_consumer_assign(consumer, "orders", 0, PYR_READ_FIRST, -1, &error);
  *         struct pyr_batch batch = {0};
  *         while (err == PYR_OK && !batch.is_end) {
  *             err = pyr_consumer_poll(consumer, -1, &batch, &error);
@@ -33,14 +33,15 @@ struct pyr_client;
  *                        (const char *)record->value);
  *             }
  *         }
- *         pyr_consumer_close(consumer);
+ *         printf("%s\n", pyr_err_name(pyr_consumer_close(consumer, &error)));
  *     }
  *
  * Records are never skipped silently. When the consumer reaches offsets whose records no longer
  * exist, the poll returns an empty batch that describes the gap. The next poll continues after it.
  *
  * A program with an event loop waits for pyr_consumer_descriptor, and polls with a timeout of 0. No
- * call with a timeout of 0 waits for the network, and no call exceeds its timeout.
+ * call with a timeout of 0 waits for the network, and no call exceeds its timeout. client.h lists
+ * the errors that all calls share.
  *
  * Only one thread at a time may use a consumer. Only pyr_consumer_wake is thread-safe.
  */
@@ -65,11 +66,12 @@ enum pyr_gap {
     PYR_GAP_LOST = 2,
 };
 
-/* Consumer options. Initialize them with pyr_consumer_options_init, then change what you need. */
+/* Consumer options. In each field, 0 selects the default. */
 struct pyr_consumer_options {
     enum pyr_level level;
-    uint32_t fetch_bytes; /* Bytes per fetch. Each partition buffers up to two responses. */
-    uint32_t records_max; /* Maximum records per poll. */
+    /* Bytes per fetch. Each partition buffers up to two responses. Default: 1 MiB. */
+    uint32_t fetch_bytes;
+    uint32_t records_max; /* Maximum records per poll. Default: 500. */
     /* Also return the records of open and aborted Kafka transactions. Without this, a partition
      * ends at its last stable offset, where its oldest open transaction begins. */
     bool reads_uncommitted;
@@ -131,9 +133,6 @@ struct pyr_consumer;
 /* Pass as a partition number to select all partitions. */
 #define PYR_PARTITION_ALL (-1)
 
-/** Set @options to the defaults: PYR_LEVEL_LEADER, 1 MiB per fetch, 500 records per poll. */
-PYR_API void pyr_consumer_options_init(struct pyr_consumer_options *options);
-
 /** Open a consumer with no partitions assigned. @options may be NULL. Thread-safe. The caller must
  * close it with pyr_consumer_close. PYR_ERR_NO_MEMORY: out of memory. */
 PYR_API enum pyr_err pyr_consumer_open(struct pyr_client *client,
@@ -141,22 +140,32 @@ PYR_API enum pyr_err pyr_consumer_open(struct pyr_client *client,
                                        struct pyr_consumer **ret_consumer,
                                        struct pyr_error *reterr);
 
-/** Close @consumer (NULL does nothing). Batches that it returned become invalid. It first leaves
- * its group, which blocks, unless pyr_consumer_leave_within was called. */
-PYR_API void pyr_consumer_close(struct pyr_consumer *consumer);
+/**
+ * Close @consumer (NULL does nothing). Batches that it returned become invalid. It first leaves its
+ * group, which blocks, unless pyr_consumer_leave was called.
+ *
+ * Returns an error if the last commit has failed, or has not finished. The consumer is freed even
+ * then, and the partitions' next owner reads some records again.
+ */
+PYR_API enum pyr_err pyr_consumer_close(struct pyr_consumer *consumer, struct pyr_error *reterr);
 
 /**
  * Assign @partition of @topic, or PYR_PARTITION_ALL, starting at @offset, PYR_READ_FIRST or
- * PYR_READ_END. A partition that is already assigned seeks to that position. Blocks until the
- * position is resolved, except for a seek to an offset, and in the callback on_assigned.
+ * PYR_READ_END. A partition that is already assigned seeks to that position.
  *
- * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_INVALID: the partition does not exist.
- * PYR_ERR_IO: no node is reachable. After an error, some of the partitions may be assigned.
+ * Waits up to @timeout_ms (negative: the client's timeout) until the topic and the position have
+ * been looked up. Neither a seek to an offset nor a seek in the callback on_assigned needs that.
+ *
+ * PYR_ERR_TIMEOUT: the lookup goes on in the background. Later polls finish it and report its
+ * errors, and so does pyr_consumer_wait. PYR_ERR_NOT_FOUND: the topic does not exist.
+ * PYR_ERR_INVALID: the partition does not exist. After other errors, the partitions may be
+ * assigned.
  */
 PYR_API enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
                                          const char *topic,
                                          int32_t partition,
                                          int64_t offset,
+                                         int64_t timeout_ms,
                                          struct pyr_error *reterr);
 
 /** Assign like pyr_consumer_assign, starting at the first record at or after @timestamp_ms. */
@@ -164,6 +173,7 @@ PYR_API enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
                                               const char *topic,
                                               int32_t partition,
                                               int64_t timestamp_ms,
+                                              int64_t timeout_ms,
                                               struct pyr_error *reterr);
 
 /** Stop reading @partition of @topic, or PYR_PARTITION_ALL. Unassigned partitions are ignored. */
@@ -171,7 +181,13 @@ PYR_API void pyr_consumer_unassign(struct pyr_consumer *consumer,
                                    const char *topic,
                                    int32_t partition);
 
-/** Pause @partition of @topic, or PYR_PARTITION_ALL: polls skip it until pyr_consumer_resume. */
+/**
+ * Pause @partition of @topic, or PYR_PARTITION_ALL: polls skip it until pyr_consumer_resume.
+ *
+ * In a group, a partition stays paused if a rebalance assigns it to this consumer again.
+ * PYR_PARTITION_ALL also pauses the partitions of @topic that the group assigns later, until any
+ * partition of @topic is resumed.
+ */
 PYR_API void pyr_consumer_pause(struct pyr_consumer *consumer,
                                 const char *topic,
                                 int32_t partition);
@@ -184,18 +200,18 @@ PYR_API void pyr_consumer_resume(struct pyr_consumer *consumer,
 /**
  * Return the next records of one partition, waiting up to @timeout_ms (negative: forever).
  *
- * PYR_ERR_TIMEOUT: no records arrived. PYR_ERR_CLOSED: pyr_consumer_wake was called. Other errors
- * name their partition, and the next call retries from the same offset. PYR_ERR_CORRUPT: the
- * fetched data is corrupt. PYR_ERR_IO: no node is reachable. PYR_ERR_NOT_FOUND: the topic was
- * deleted. A poll also reports failures to commit the group's offsets.
+ * PYR_ERR_TIMEOUT: no records arrived. PYR_ERR_CANCELED: pyr_consumer_wake or pyr_client_cancel was
+ * called. Other errors name their partition, and the next call retries from the same offset.
+ * PYR_ERR_CORRUPT: the fetched data is corrupt. PYR_ERR_NOT_FOUND: the topic was deleted. A poll
+ * also reports failures to join the group, and to commit its offsets.
  */
 PYR_API enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
                                        int64_t timeout_ms,
                                        struct pyr_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Interrupt the current poll, or else the next one, with PYR_ERR_CLOSED, for example to shut down.
- * Thread-safe. */
+/** Interrupt the current poll, or else the next one, with PYR_ERR_CANCELED. Other calls are not
+ * affected, so that the program can still commit before it exits. Thread-safe. */
 PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
 
 /**
@@ -210,6 +226,21 @@ PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
 PYR_API enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
                                              int *ret_fd,
                                              struct pyr_error *reterr);
+
+/**
+ * Wait up to @timeout_ms (negative: no limit) for the assignments and commits that have returned
+ * PYR_ERR_TIMEOUT, and return their result. It starts nothing, so the program may poll between two
+ * calls. PYR_ERR_TIMEOUT: one of them is still in progress.
+ */
+PYR_API enum pyr_err pyr_consumer_wait(struct pyr_consumer *consumer,
+                                       int64_t timeout_ms,
+                                       struct pyr_error *reterr);
+
+/** Like pyr_consumer_descriptor, but for pyr_consumer_wait. Watch it only while that function
+ * returns PYR_ERR_TIMEOUT. */
+PYR_API enum pyr_err pyr_consumer_wait_descriptor(struct pyr_consumer *consumer,
+                                                  int *ret_fd,
+                                                  struct pyr_error *reterr);
 
 /** Describe up to @capacity assigned partitions in @ret_partitions, and return how many the
  * consumer has. Does not wait. */
@@ -229,10 +260,7 @@ PYR_API void pyr_consumer_stat(const struct pyr_consumer *consumer,
  * committed offsets.
  *
  *     const char *topics[] = {"orders"};
- *     struct pyr_group_options options;
- *     pyr_group_options_init(&options);
- *     options.topics = topics;
- *     options.topic_count = 1;
+ *     const struct pyr_group_options options = {.topics = topics, .topic_count = 1};
  *     struct pyr_consumer *consumer;
  *     enum pyr_err err = pyr_consumer_open(client, NULL, &consumer, &error);
  *     if (err == PYR_OK) {
@@ -241,8 +269,8 @@ PYR_API void pyr_consumer_stat(const struct pyr_consumer *consumer,
  *         while (err == PYR_OK && !batch.is_end) {
  *             err = pyr_consumer_poll(consumer, -1, &batch, &error);
  *         }
- *         printf("%s\n", pyr_err_name(pyr_consumer_commit(consumer, &error)));
- *         pyr_consumer_close(consumer);
+ *         printf("%s\n", pyr_err_name(pyr_consumer_commit(consumer, -1, &error)));
+ *         printf("%s\n", pyr_err_name(pyr_consumer_close(consumer, &error)));
  *     }
  *
  * Delivery is at least once. Polled records count as processed when the program polls again or
@@ -258,17 +286,22 @@ enum pyr_assignor {
     PYR_ASSIGNOR_ROUND_ROBIN = 2, /* Round-robin across all topics. */
 };
 
-/** Called when @partition of @topic is assigned to the consumer. @offset is the committed offset,
- * or -1 if there is none and the start position in the options applies. Runs inside a poll, and may
- * call pyr_consumer_assign to start elsewhere. */
-typedef void pyr_assigned_fn(void *ctx, const char *topic, uint32_t partition, int64_t offset);
+/** Called with the @count @partitions that a rebalance has assigned to the consumer. There are none
+ * if the other members have them all. If `committed` is -1, the start position in the options
+ * applies. Runs inside a poll, and may call pyr_consumer_assign to start elsewhere. @partitions is
+ * valid only during the call. */
+typedef void pyr_assigned_fn(void *ctx, const struct pyr_progress *partitions, size_t count);
 
-/** Called when all of the consumer's group partitions are revoked; this is the last chance to
- * commit. If @is_lost, other members may already own them and a commit will fail. Runs inside a
- * poll, or when the consumer leaves. */
-typedef void pyr_revoked_fn(void *ctx, bool is_lost);
+/** Called when the @count @partitions of the last assignment are revoked; this is the last chance
+ * to commit. If @is_lost, other members may already own them and a commit will fail. Runs inside a
+ * poll, or when the consumer leaves. @partitions is valid only during the call. */
+typedef void pyr_revoked_fn(void *ctx,
+                            const struct pyr_progress *partitions,
+                            size_t count,
+                            bool is_lost);
 
-/* Group options. Initialize them with pyr_group_options_init, then change what you need. */
+/* Group options. Only the topics are required. In the other fields, 0 or NULL selects the
+ * default. */
 struct pyr_group_options {
     const char *const *topics; /* Topics to subscribe to. Copied. */
     size_t topic_count;
@@ -276,11 +309,12 @@ struct pyr_group_options {
      * keeps its partitions. Copied. */
     const char *instance;
     enum pyr_assignor assignor; /* This member's preferred strategy. */
-    uint32_t session_ms;        /* Session timeout; 0: the default. */
-    uint32_t poll_ms_max;       /* Maximum time between polls; 0: the default. */
-    uint32_t commit_ms;         /* Auto-commit interval; 0: explicit commits only. */
-    /* Start position if no offset is committed: PYR_READ_FIRST, PYR_READ_END or an offset. */
-    int64_t start_offset;
+    uint32_t session_ms;        /* Session timeout. Default: 10 s. */
+    uint32_t poll_ms_max;       /* Maximum time between polls. Default: 60 s. */
+    int32_t
+        commit_ms; /* Auto-commit interval, or PYR_OFF for explicit commits only. Default: 5 s. */
+    /* Start a partition without a committed offset at its end, instead of at its first record. */
+    bool starts_at_end;
     pyr_assigned_fn *on_assigned; /* May be NULL. */
     pyr_revoked_fn *on_revoked;   /* May be NULL. */
     void *ctx;                    /* Passed to both callbacks. */
@@ -288,101 +322,59 @@ struct pyr_group_options {
     uint64_t reserved[16];
 };
 
-/** Set @options to the defaults: start at the beginning, and commit every five seconds. */
-PYR_API void pyr_group_options_init(struct pyr_group_options *options);
-
 /**
- * Join @group. Partitions are assigned during later polls. Blocks.
+ * Start to join @group. Does not block: later polls receive the partitions. They also report a
+ * missing topic or an unreachable cluster, and the consumer then keeps trying.
  *
- * PYR_ERR_NOT_FOUND: a topic does not exist. PYR_ERR_INVALID: the consumer is already in a group,
- * or an option is invalid. PYR_ERR_IO: no node is reachable.
+ * PYR_ERR_INVALID: the consumer is already in a group, or an option is invalid.
  */
 PYR_API enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                        const char *group,
                                        const struct pyr_group_options *options,
                                        struct pyr_error *reterr);
 
-/** Join like pyr_consumer_join, without blocking. Polls report a missing topic or an unreachable
- * cluster, and the consumer keeps trying. */
-PYR_API enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
-                                             const char *group,
-                                             const struct pyr_group_options *options,
-                                             struct pyr_error *reterr);
-
-/** Return whether a poll has applied the group's assignment, and none has revoked it since. The
- * assignment is empty if the other members have all the partitions. */
-PYR_API bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer);
-
-/** Leave the group, if any, so that other members take over immediately. Closing also leaves.
- * Records from the last poll are delivered again unless they were committed. */
-PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);
-
 /**
- * Leave like pyr_consumer_leave, waiting up to @timeout_ms (negative: forever). Commits that were
- * started are finished first.
+ * Leave the group, if any, so that other members take over immediately. Waits up to @timeout_ms
+ * (negative: no limit). Commits that were started are finished first. Records from the last poll
+ * are delivered again unless they were committed.
  *
  * PYR_ERR_TIMEOUT: the consumer has not left yet. Instead of polling, call again when
  * pyr_consumer_descriptor is readable; or close the consumer, which then does not wait. After any
  * other error, the consumer has left, but its last commit failed.
  */
-PYR_API enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
-                                               int64_t timeout_ms,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_leave(struct pyr_consumer *consumer,
+                                        int64_t timeout_ms,
+                                        struct pyr_error *reterr);
 
 /**
- * Commit the offsets of all records returned so far. Blocks. After a seek, nothing is committed for
- * that partition until a poll has returned from it.
+ * Commit the offsets of all records returned so far, and wait up to @timeout_ms (negative: no
+ * limit) for the result. After a seek, nothing is committed for that partition until a poll has
+ * returned from it.
  *
+ * PYR_ERR_TIMEOUT: the commit goes on in the background, and pyr_consumer_wait returns its result.
+ * If it fails, the next commit covers the same offsets, and a poll reports a permanent error.
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
- * poll handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown. PYR_ERR_INVALID: the
- * consumer is not in a group.
+ * poll handles the rebalance. PYR_ERR_INVALID: the consumer is not in a group.
  */
-PYR_API enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr);
-
-/** Commit like pyr_consumer_commit, without waiting for the result. If it fails, the next commit
- * covers the same offsets, and a poll reports a permanent error. */
-PYR_API enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
+                                         int64_t timeout_ms,
+                                         struct pyr_error *reterr);
 
 /**
- * Wait up to @timeout_ms (negative: forever) for the commits that were started, and return their
- * result. It commits no further records, so the program may poll between two calls.
+ * Like pyr_consumer_commit, but commit @offset for @partition of @topic. @offset is the next record
+ * that the group should read: the offset of the last processed record plus one. The consumer's own
+ * read position does not change. The consumer must have joined its group with the option
+ * commit_ms = PYR_OFF, because automatic commits would overwrite @offset.
  *
- * PYR_ERR_TIMEOUT: a commit is still in flight. PYR_ERR_IO: no node has answered it in time. Other
- * errors are those of pyr_consumer_commit.
- */
-PYR_API enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
-                                              int64_t timeout_ms,
-                                              struct pyr_error *reterr);
-
-/** Like pyr_consumer_descriptor, but for pyr_consumer_commit_wait. Watch it only while that
- * function returns PYR_ERR_TIMEOUT. */
-PYR_API enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
-                                                    int *ret_fd,
-                                                    struct pyr_error *reterr);
-
-/**
- * Commit @offset for @partition of @topic and wait for the result. @offset is the next record that
- * the group should read: the offset of the last processed record plus one. The consumer's own read
- * position does not change. The consumer must have joined its group with the option commit_ms = 0,
- * which turns off automatic commits; they would overwrite @offset.
- *
- * PYR_ERR_INVALID: the consumer is not in a group, commit_ms is not 0, or @offset is negative.
- * PYR_ERR_CONDITION: the partition is not, or no longer, assigned to this consumer.
- * PYR_ERR_TIMEOUT: the offset may or may not be committed.
+ * PYR_ERR_INVALID: commit_ms is not PYR_OFF, or @offset is negative. PYR_ERR_CONDITION: the
+ * partition is not, or no longer, assigned to this consumer.
  */
 PYR_API enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                                                 const char *topic,
                                                 uint32_t partition,
                                                 int64_t offset,
+                                                int64_t timeout_ms,
                                                 struct pyr_error *reterr);
-
-/** Commit like pyr_consumer_commit_offset, without waiting; see pyr_consumer_commit_start. */
-PYR_API enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
-                                                      const char *topic,
-                                                      uint32_t partition,
-                                                      int64_t offset,
-                                                      struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

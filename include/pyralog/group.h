@@ -111,7 +111,7 @@ struct pyr_group {
 };
 
 /** List the groups of all types. Thread-safe. Blocks. The caller must free the result with
- * pyr_groups_free. PYR_ERR_IO: no node is reachable. */
+ * pyr_groups_free. */
 PYR_API enum pyr_err pyr_groups_read(struct pyr_client *client,
                                      struct pyr_groups **ret_groups,
                                      struct pyr_error *reterr);
@@ -120,8 +120,7 @@ PYR_API enum pyr_err pyr_groups_read(struct pyr_client *client,
 PYR_API void pyr_groups_free(struct pyr_groups *groups);
 
 /** Describe the members and offsets of @group. Thread-safe. Blocks. The caller must free the result
- * with pyr_group_free. PYR_ERR_NOT_FOUND: the group does not exist. PYR_ERR_IO: no node is
- * reachable. */
+ * with pyr_group_free. PYR_ERR_NOT_FOUND: the group does not exist. */
 PYR_API enum pyr_err pyr_group_read(struct pyr_client *client,
                                     const char *group,
                                     struct pyr_group **ret_group,
@@ -136,8 +135,7 @@ PYR_API void pyr_group_free(struct pyr_group *group);
  * Thread-safe. Blocks.
  *
  * PYR_ERR_CONDITION: the group has members; nothing was changed. PYR_ERR_NOT_FOUND: the topic does
- * not exist. PYR_ERR_INVALID: the partition does not exist. PYR_ERR_TIMEOUT: the outcome is
- * unknown.
+ * not exist. PYR_ERR_INVALID: the partition does not exist.
  */
 PYR_API enum pyr_err pyr_group_reset(struct pyr_client *client,
                                      const char *group,
@@ -156,7 +154,7 @@ PYR_API enum pyr_err pyr_group_reset_time(struct pyr_client *client,
                                           struct pyr_error *reterr);
 
 /** Delete @group and its committed offsets. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the group does
- * not exist. PYR_ERR_CONDITION: the group has members. PYR_ERR_TIMEOUT: the outcome is unknown. */
+ * not exist. PYR_ERR_CONDITION: the group has members. */
 PYR_API enum pyr_err pyr_group_delete(struct pyr_client *client,
                                       const char *group,
                                       struct pyr_error *reterr);

@@ -306,7 +306,7 @@ PYR_API enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
 
 /**
  * Connect to the table @name that the cluster of @client serves. Create the table first, with
- * pyr_topic_create and the option table.is_enabled. Thread-safe. Blocks.
+ * pyr_topic_create and the option is_table. Thread-safe. Blocks.
  *
  * @options may be NULL; only `level` is used. The caller must close the table with pyr_kv_close
  * before closing @client. The calls in this header work as on an embedded table, except that:
@@ -315,8 +315,8 @@ PYR_API enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
  *     or transaction must stay within one partition, or it fails with PYR_ERR_INVALID. By default,
  *     keys that contain the same {tag} share a partition.
  *   - Calls wait for the network, and can fail with the errors described in client.h. A write is
- *     applied at most once, however often the library resends it. After PYR_ERR_TIMEOUT, its
- *     outcome is unknown.
+ *     applied at most once, however often the library resends it. After PYR_ERR_OUTCOME_UNKNOWN,
+ *     it may or may not have been applied.
  *   - Nodes keep no old values. Where a pinned reader or a transaction would need one, the read
  *     fails with PYR_ERR_CONDITION. A read of a missing key or of a range can also fail after 256
  *     deletions or expiring puts in its partition, and an index scan fails after any write. A view

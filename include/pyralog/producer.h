@@ -34,14 +34,16 @@ struct pyr_client;
  *     for (int i = 0; i < 1000 && err == PYR_OK; i++) {
  *         err = pyr_producer_start(producer, PYR_PARTITION_ANY, &record, NULL, NULL, &error);
  *     }
- *     if (err != PYR_OK || pyr_producer_flush(producer, &error) != PYR_OK) {
+ *     if (err != PYR_OK) {
  *         fprintf(stderr, "%s\n", error.message);
  *     }
- *     pyr_producer_close(producer);
+ *     if (pyr_producer_close(producer, &error) != PYR_OK) {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
  *
- * An append succeeds, definitely fails, or returns PYR_ERR_TIMEOUT, which means that the outcome is
- * unknown. Timeouts are rare: each batch carries a producer ID and a sequence number, so it can be
- * retried, on a new leader if necessary, without creating duplicates.
+ * An append succeeds, definitely fails, or returns PYR_ERR_OUTCOME_UNKNOWN. That is rare: each
+ * batch carries a producer ID and a sequence number, so it can be retried, on a new leader if
+ * necessary, without creating duplicates. client.h lists the errors that all calls share.
  *
  * A producer with the option `is_polled` fits into an event loop. Opening it and starting appends
  * never wait, and its callbacks run on the thread that calls pyr_producer_poll.
@@ -74,24 +76,28 @@ typedef void pyr_delivered(void *ctx,
                            const struct pyr_receipt *receipt,
                            const struct pyr_error *error);
 
-/* Producer options. Initialize them with pyr_producer_options_init, then change what you need. */
+/* Producer options. In each field, 0 or NULL selects the default. */
 struct pyr_producer_options {
     enum pyr_acks acks;
-    bool is_idempotent; /* Retry unacknowledged batches without creating duplicates. */
     enum pyr_compression compression;
     enum pyr_partitioner partitioner;
-    pyr_partition_of *partition_of; /* Overrides `partitioner`; may be NULL. */
+    bool is_polled; /* The producer is for an event loop; see pyr_producer_poll. */
+    /* Use no producer ID. A batch whose response is lost is then not sent again. */
+    bool disables_idempotence;
+    pyr_partition_of *partition_of; /* Overrides `partitioner`. */
     void *partition_ctx;            /* Passed to the custom partitioner. */
-    uint32_t linger_ms;        /* How long an asynchronous append may wait for its batch to fill. */
-    uint32_t batch_bytes;      /* Send a batch when it reaches this size. */
-    uint32_t batch_records;    /* Send a batch when it has this many records. */
-    uint32_t batches_max;      /* Maximum in-flight batches per partition. */
-    uint64_t memory_bytes_max; /* Limit on memory for open and in-flight batches. */
-    uint32_t timeout_ms;       /* Delivery timeout, from the call; 0: the client's timeout. */
-    int64_t token;             /* Fencing token (see pyr_producer_fence); -1: none. */
-    uint64_t is_polled;        /* Nonzero: for an event loop; see pyr_producer_poll. */
+    /* How long an asynchronous append may wait for its batch to fill, or PYR_OFF. Default: 1 ms. */
+    int32_t linger_ms;
+    uint32_t batch_bytes;   /* Send a batch when it reaches this size. Default: 64 KiB. */
+    uint32_t batch_records; /* Send a batch when it has this many records. Default: 10,000. */
+    uint32_t batches_max;   /* Maximum in-flight batches per partition. Default: 5. */
+    /* Limit on the size of the pending records, plus about 2 KiB for each batch. They also count
+     * against the client's limit. Default: 32 MiB. */
+    uint64_t memory_bytes_max;
+    uint32_t timeout_ms; /* Delivery timeout, from the call. Default: the client's timeout. */
+    int64_t token;       /* A positive fencing token; see pyr_producer_fence. Default: none. */
     /* Space for future fields. Must be zero. */
-    uint64_t reserved[15];
+    uint64_t reserved[16];
 };
 
 /* Statistics of a producer. The first two fields are current values, and the others count since the
@@ -114,28 +120,23 @@ struct pyr_producer;
 /* Pass as a partition number to let the partitioner choose. */
 #define PYR_PARTITION_ANY (-1)
 
-/* Pass as expected_end to append unconditionally. */
-#define PYR_END_ANY INT64_C(-1)
-
 /* Records to append atomically. */
 struct pyr_append {
-    /* With PYR_PARTITION_ANY, all records go to the partition chosen for the first record. */
-    int32_t partition;
     const struct pyr_record *records;
     size_t record_count;
-    int64_t expected_end; /* Required end offset, or PYR_END_ANY; see pyr_producer_append_if. */
+    /* Append only if the partition ends at `expected_end`, which must otherwise be 0. */
+    bool has_expected_end;
+    int64_t expected_end;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[4];
 };
-
-/** Set @options to the defaults: PYR_ACKS_ALL, idempotent, partitioned by key, a linger of 1 ms,
- * batches of 64 KiB or 10,000 records, 5 batches in flight, and 32 MiB of memory. */
-PYR_API void pyr_producer_options_init(struct pyr_producer_options *options);
 
 /**
  * Open a producer for @topic. Thread-safe. Blocks until the topic's metadata arrives. A polled
  * producer instead opens in the background, and pyr_producer_poll reports the errors below.
  *
  * @options may be NULL. The caller must close the producer with pyr_producer_close.
- * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_IO: no node is reachable.
+ * PYR_ERR_NOT_FOUND: the topic does not exist.
  */
 PYR_API enum pyr_err pyr_producer_open(struct pyr_client *client,
                                        const char *topic,
@@ -143,9 +144,14 @@ PYR_API enum pyr_err pyr_producer_open(struct pyr_client *client,
                                        struct pyr_producer **ret_producer,
                                        struct pyr_error *reterr);
 
-/** Flush and close @producer (NULL does nothing). No other call on it may be running. This does not
- * wait for the network if no record is pending, or after pyr_producer_cancel. */
-PYR_API void pyr_producer_close(struct pyr_producer *producer);
+/**
+ * Flush and close @producer (NULL does nothing). No other call on it may be running. This does not
+ * wait for the network if no record is pending, or after pyr_producer_cancel.
+ *
+ * Returns the error of that flush, and frees the producer even then. In a delivery callback, it
+ * returns PYR_ERR_INVALID and does nothing.
+ */
+PYR_API enum pyr_err pyr_producer_close(struct pyr_producer *producer, struct pyr_error *reterr);
 
 /** Return the topic's current partition count, which can grow. It is 0 while a polled producer is
  * still opening. Thread-safe. */
@@ -162,7 +168,7 @@ PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_produce
  * @record is copied. @ret_receipt may be NULL. Thread-safe; concurrent appends share batches. A
  * polled producer returns PYR_ERR_INVALID.
  *
- * PYR_ERR_TIMEOUT: the outcome is unknown. After any other error the record was not appended.
+ * After any error but PYR_ERR_OUTCOME_UNKNOWN, the record was not appended.
  * PYR_ERR_TOO_LARGE, PYR_ERR_INVALID: the record or partition is not acceptable. PYR_ERR_BUSY: the
  * buffer is full, or no leader accepted it in time; retry. PYR_ERR_FENCED: a newer writer has taken
  * over. PYR_ERR_CONDITION: an earlier batch failed, or was lost after being acknowledged from
@@ -177,20 +183,20 @@ PYR_API enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                          struct pyr_error *reterr);
 
 /**
- * Append the records of @append atomically, as one batch. Otherwise like pyr_producer_append; the
- * receipt covers the whole batch.
+ * Append the records of @append atomically, as one batch. With PYR_PARTITION_ANY, they all go to
+ * the partition of the first record. Otherwise like pyr_producer_append; the receipt covers the
+ * whole batch.
  *
- * If `expected_end` is set, the append succeeds only if no record has been appended at or after
- * that offset. Pass offset_next from the last pyr_batch, or offset_end from a receipt. On
+ * With `has_expected_end`, the append succeeds only if no record has been appended at or after
+ * `expected_end`. Pass offset_next from the last pyr_batch, or offset_end from a receipt. On
  * PYR_ERR_CONDITION, read the new records and retry. This gives several writers optimistic
  * concurrency control.
- *
- *     struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 17};
  */
-PYR_API enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
-                                            const struct pyr_append *append,
-                                            struct pyr_receipt *ret_receipt,
-                                            struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_append_batch(struct pyr_producer *producer,
+                                               int32_t partition,
+                                               const struct pyr_append *append,
+                                               struct pyr_receipt *ret_receipt,
+                                               struct pyr_error *reterr);
 
 /**
  * Append @record asynchronously. @delivered, which may be NULL, is called with @ctx and the result.
@@ -208,65 +214,25 @@ PYR_API enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                         struct pyr_error *reterr);
 
 /**
- * Append the @count @records like pyr_producer_start without a callback, but with less overhead.
- * They are not atomic, and with PYR_PARTITION_ANY each gets its own partition. Thread-safe.
+ * Send all open batches now, and wait up to @timeout_ms for every append that was started before
+ * this call. 0 does not wait, and -1 has no limit. Thread-safe, but must not be called from a
+ * delivery callback.
  *
- * If this call fails, the records before the failing one have been started. They are counted in
- * `records_started` of pyr_producer_stat.
+ * PYR_ERR_TIMEOUT: some of those records are still pending, and the producer keeps trying to append
+ * them. Any other error is that of the first record without a delivery callback that has failed
+ * since the last flush. Another flush does not append that record, so an error that would be
+ * retryable becomes PYR_ERR_OUTCOME_UNKNOWN: only callbacks tell which records were appended.
  */
-PYR_API enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
-                                             int32_t partition,
-                                             const struct pyr_record *records,
-                                             size_t count,
-                                             struct pyr_error *reterr);
-
-/* The result of one batch. A producer numbers the records that it accepts, starting at 1. */
-struct pyr_delivery {
-    struct pyr_receipt receipt;
-    struct pyr_error error;
-    uint64_t record_count;
-    uint64_t record_first; /* The number of the batch's first record. */
-    uint64_t record_last;  /* Records in between may have gone to other partitions. */
-    /* Space for future fields. */
-    uint64_t reserved[4];
-};
-
-/** Called once for each batch, under the same rules as pyr_delivered. If it returns false, the
- * producer sends nothing more to that partition: its other records fail with PYR_ERR_CLOSED. */
-typedef bool pyr_observer_fn(void *ctx, const struct pyr_delivery *delivery);
-
-/** Have @observer called with @ctx and the result of every batch. Call this before any append. */
-PYR_API void pyr_producer_observe(struct pyr_producer *producer,
-                                  pyr_observer_fn *observer,
-                                  void *ctx);
-
-/**
- * Send all open batches now, and wait for every append that was started before this call.
- *
- * Return the first error since the last flush among records that had no delivery callback, or
- * PYR_OK. Thread-safe, but must not be called from a delivery callback.
- */
-PYR_API enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr);
-
-/**
- * Like pyr_producer_flush, but wait for at most @timeout_ms: 0 does not wait, and -1 has no limit.
- *
- * Stores in *@ret_left, which may be NULL, how many of the records that were started before
- * this call are still pending. If there are any, the call also returns PYR_ERR_TIMEOUT, and the
- * producer keeps trying to append them.
- */
-PYR_API enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
-                                               int64_t timeout_ms,
-                                               uint64_t *ret_left,
-                                               struct pyr_error *reterr);
+PYR_API enum pyr_err pyr_producer_flush(struct pyr_producer *producer,
+                                        int64_t timeout_ms,
+                                        struct pyr_error *reterr);
 
 /**
  * Give up all pending records, so that pyr_producer_close need not wait for the cluster.
  * Thread-safe. Does not block.
  *
- * The records' results are reported as usual: PYR_ERR_CLOSED if a record was not appended, and
- * PYR_ERR_TIMEOUT if it was sent and its outcome is unknown. Waiting and later appends fail with
- * PYR_ERR_CLOSED.
+ * The records' results are reported as usual: PYR_ERR_CANCELED if a record was not appended, and
+ * PYR_ERR_OUTCOME_UNKNOWN if it was sent. Waiting and later appends fail with PYR_ERR_CANCELED.
  */
 PYR_API void pyr_producer_cancel(struct pyr_producer *producer);
 
@@ -288,12 +254,12 @@ PYR_API enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
  * Thread-safe, but must not be called from a delivery callback.
  *
  * Records occupy the producer's memory until their results are reported, even if they have no
- * callback. Only this call, the flushes and pyr_producer_close report them. After this call, retry
- * any append that has returned PYR_ERR_BUSY.
+ * callback. Only this call, pyr_producer_flush and pyr_producer_close report them. After this call,
+ * retry any append that has returned PYR_ERR_BUSY.
  *
  * Returns PYR_OK even if nothing has happened. If an attempt to open the producer has failed, it
- * returns that error of pyr_producer_open once, and starts another attempt. PYR_ERR_INVALID: the
- * producer is not polled.
+ * returns that error of pyr_producer_open once, and starts another attempt. PYR_ERR_CANCELED: the
+ * producer was canceled, and has reported all records. PYR_ERR_INVALID: it is not polled.
  */
 PYR_API enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
                                        int64_t timeout_ms,

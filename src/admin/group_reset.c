@@ -112,15 +112,14 @@ enum pyr_err group_read_next_record(struct pyr_client *client,
     enum { FETCH_BYTES = 64 << 10 };
 
     uint64_t deadline_ns = client_deadline_ns(client->client, 0);
-    struct pyr_consumer_options options;
+    struct pyr_consumer_options options = {0};
 
-    pyr_consumer_options_init(&options);
     options.fetch_bytes = FETCH_BYTES;
     options.records_max = 1;
     *ret_consumer = nullptr;
     *ret_batch = (struct pyr_batch){0};
     TRY(pyr_consumer_open(client, &options, ret_consumer, reterr));
-    TRY(pyr_consumer_assign(*ret_consumer, row->topic, (int32_t)row->partition, row->offset,
+    TRY(pyr_consumer_assign(*ret_consumer, row->topic, (int32_t)row->partition, row->offset, -1,
                             reterr));
     while (ret_batch->record_count == 0 && !ret_batch->is_partition_end) {
         uint64_t now_ns = MIN(io_now_mono_ns(client->io), deadline_ns);
@@ -150,7 +149,7 @@ static enum pyr_err shift_forward(struct group_reset *reset,
     } else {
         reset->offsets[0] = add_saturating(batch.records[0].offset, distance);
     }
-    pyr_consumer_close(consumer);
+    IGNORE_ERROR(pyr_consumer_close(consumer, nullptr), "it has nothing to commit");
     return err;
 }
 

@@ -96,9 +96,8 @@ static enum pyr_err open_reader(struct redrive *redrive,
                                 struct pyr_consumer **ret_consumer,
                                 struct pyr_error *reterr)
 {
-    struct pyr_consumer_options options;
+    struct pyr_consumer_options options = {0};
 
-    pyr_consumer_options_init(&options);
     options.fetch_bytes = FETCH_BYTES;
     options.records_max = POLL_RECORDS;
     /* Read uncommitted records too, as a share group does by default. */
@@ -114,7 +113,7 @@ static enum pyr_err open_redrive(struct redrive *redrive, struct pyr_error *rete
 {
     const struct redrive_options *options = redrive->options;
     struct strbuf name = strbuf_of(redrive->position_group, sizeof redrive->position_group);
-    struct pyr_producer_options producing;
+    struct pyr_producer_options producing = {0};
     struct pyr_error error;
 
     strbuf_format(&name, "%s.redrive.%s", options->group, options->topic);
@@ -132,10 +131,9 @@ static enum pyr_err open_redrive(struct redrive *redrive, struct pyr_error *rete
     }
     TRY(open_reader(redrive, &redrive->dead_letters, reterr));
     TRY(open_reader(redrive, &redrive->originals, reterr));
-    pyr_producer_options_init(&producing);
     /* Do not use an idempotent producer. Each call would add a new producer id to the partitions'
      * state, which could evict the ids of real producers. */
-    producing.is_idempotent = false;
+    producing.disables_idempotence = true;
     /* A record may fit the topic's size limit only if it is compressed. */
     producing.compression = PYR_COMPRESSION_LZ4;
     return pyr_producer_open(redrive->client, options->topic, &producing, &redrive->producer,
@@ -198,7 +196,7 @@ static enum pyr_err find_original(struct redrive *redrive,
     if (!is_in_batch) {
         *batch = (struct pyr_batch){.offset_next = offset};
         pyr_consumer_unassign(redrive->originals, topic, PYR_PARTITION_ALL);
-        TRY(pyr_consumer_assign(redrive->originals, topic, partition, offset, reterr));
+        TRY(pyr_consumer_assign(redrive->originals, topic, partition, offset, -1, reterr));
     }
     while (batch->offset_next == offset && !batch->is_partition_end) {
         TRY(poll_reader(redrive, redrive->originals, batch, reterr));
@@ -223,7 +221,7 @@ static bool has_same_content(const struct pyr_record *one, const struct pyr_reco
 static enum pyr_err flush_records(struct redrive *redrive, struct pyr_error *reterr)
 {
     redrive->pending_bytes = 0;
-    return pyr_producer_flush(redrive->producer, reterr);
+    return pyr_producer_flush(redrive->producer, -1, reterr);
 }
 
 /* Start to send the original record of @dead_letter back to its topic. Skip a dead letter that
@@ -352,7 +350,7 @@ static enum pyr_err redrive_partition(struct redrive *redrive,
      * user who lacks it would otherwise send the same records again with each attempt. */
     TRY(commit_position(redrive, number, position, reterr));
     pyr_consumer_unassign(redrive->dead_letters, name, PYR_PARTITION_ALL);
-    TRY(pyr_consumer_assign(redrive->dead_letters, name, (int32_t)number, position, reterr));
+    TRY(pyr_consumer_assign(redrive->dead_letters, name, (int32_t)number, position, -1, reterr));
     while (position < end && !is_past_deadline(redrive)) {
         TRY(send_dead_letters(redrive, end, &position, reterr));
         TRY(commit_position(redrive, number, position, reterr));
@@ -374,9 +372,10 @@ enum pyr_err redrive_run(struct pyr_client *client,
          number++) {
         err = redrive_partition(&redrive, number, reterr);
     }
-    pyr_producer_close(redrive.producer);
-    pyr_consumer_close(redrive.originals);
-    pyr_consumer_close(redrive.dead_letters);
+    IGNORE_ERROR(pyr_producer_close(redrive.producer, nullptr),
+                 "records are pending only after an error");
+    IGNORE_ERROR(pyr_consumer_close(redrive.originals, nullptr), "it has nothing to commit");
+    IGNORE_ERROR(pyr_consumer_close(redrive.dead_letters, nullptr), "it has nothing to commit");
     pyr_group_free(redrive.positions);
     client_topic_close(client->client, redrive.dlq);
     client_topic_close(client->client, redrive.topic);

@@ -121,7 +121,7 @@ static enum pyr_err read_coordinators(struct client *client,
         if (err == PYR_OK) {
             continue;
         }
-        bool is_fatal = err_is_shortage(err) || err == PYR_ERR_CLOSED ||
+        bool is_fatal = err_is_shortage(err) || err == PYR_ERR_CANCELED ||
                         err == PYR_ERR_UNAUTHENTICATED || err == PYR_ERR_DENIED;
         list->unavailable_count++;
         if (is_fatal || !query.allows_partial || list->unavailable_count == count) {

@@ -45,6 +45,7 @@ struct field_survey {
 
 struct pyr_arrow {
     struct arrow_source source;
+    struct api_handle handle;
     struct columns columns;
     struct column *roots[ROOT_COUNT]; /* NULL for a column that the result does not have. */
     struct field_survey fields[FIELD_KIND_COUNT];

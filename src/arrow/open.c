@@ -62,6 +62,10 @@ static enum pyr_err open_arrow(struct pyr_kv *kv,
     }
     arrow->source = (struct arrow_source){.io = io, .client = client, .kv = kv};
     kv_add_child(kv, KV_CHILD_QUERY);
+    if (client) {
+        arrow->handle.kind = "Arrow source";
+        api_handle_add(client, &arrow->handle);
+    }
     enum pyr_err err = set_up_arrow(arrow, name, options, reterr);
     if (err != PYR_OK) {
         IGNORE_ERROR(pyr_arrow_close(arrow, nullptr), "it has no readers");
@@ -107,6 +111,9 @@ enum pyr_err pyr_arrow_close(struct pyr_arrow *arrow, struct pyr_error *reterr)
     struct io *io = arrow->source.io;
     bool owns_io = !arrow->source.client;
 
+    if (arrow->source.client) {
+        api_handle_remove(arrow->source.client, &arrow->handle);
+    }
     arrow_scan_close(&arrow->scan);
     arrow_source_free(&arrow->source);
     region_clear(&arrow->columns.region);

@@ -214,7 +214,7 @@ static enum pyr_err begin_range(struct arrow_cursor *cursor, struct pyr_error *r
         TRY(pyr_consumer_open(source->client, nullptr, &cursor->consumer, reterr));
     }
     pyr_consumer_unassign(cursor->consumer, source->name, PYR_PARTITION_ALL);
-    return pyr_consumer_assign(cursor->consumer, source->name, range->partition, range->first,
+    return pyr_consumer_assign(cursor->consumer, source->name, range->partition, range->first, -1,
                                reterr);
 }
 
@@ -321,6 +321,6 @@ void arrow_cursor_blame(const struct arrow_cursor *cursor,
 void arrow_cursor_close(struct arrow_cursor *cursor)
 {
     pyr_kv_reader_close(cursor->kv_reader);
-    pyr_consumer_close(cursor->consumer);
+    IGNORE_ERROR(pyr_consumer_close(cursor->consumer, nullptr), "it has nothing to commit");
     *cursor = (struct arrow_cursor){.source = cursor->source};
 }

@@ -158,7 +158,8 @@ static void *run_deployer(void *ctx)
 
     for (bool is_first = true;; is_first = false) {
         enum pyr_err err = attempt_deployment(deployer, &error);
-        bool is_waiting = err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT;
+        bool is_waiting =
+            err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT || err == PYR_ERR_OUTCOME_UNKNOWN;
         if (err == PYR_OK) {
             finish_deployment(deployer);
         } else if (!deployer->is_stopping && strcmp(error.message, logged.message) != 0) {
@@ -180,7 +181,7 @@ static void *run_deployer(void *ctx)
         }
     }
     (void)pthread_mutex_lock(&deployer->lock);
-    pyr_client_close(deployer->client);
+    api_client_close(deployer->client);
     deployer->client = nullptr;
     (void)pthread_mutex_unlock(&deployer->lock);
     deployment_free(deployer->deployment);
@@ -228,7 +229,7 @@ void deployer_stop(struct deployer *deployer)
         (void)pthread_join(deployer->thread, nullptr);
         deployer->has_thread = false;
     }
-    pyr_client_close(deployer->client);
+    api_client_close(deployer->client);
     deployer->client = nullptr;
     deployment_free(deployer->deployment);
     deployer->deployment = nullptr;

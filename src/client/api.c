@@ -4,18 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/reserved.h"
 #include "base/time_units.h"
 #include "client/profile.h"
 #include "io/fork_guard.h"
 #include "io/io.h"
-
-void pyr_client_options_init(struct pyr_client_options *options)
-{
-    *options = (struct pyr_client_options){.timeout_ms = CLIENT_TIMEOUT_MS_DEFAULT,
-                                           .connections = 1,
-                                           .memory_bytes_max = CLIENT_MEMORY_BYTES_DEFAULT};
-}
 
 /* Free @client, which may be partly initialized. */
 static void api_client_free(struct pyr_client *client)
@@ -24,6 +18,7 @@ static void api_client_free(struct pyr_client *client)
     io_destroy(client->owns_io ? client->io : nullptr);
     fork_guard_free(client->fork_mark);
     (void)pthread_mutex_destroy(&client->lock);
+    (void)pthread_mutex_destroy(&client->handles_lock);
     free(client);
 }
 
@@ -61,8 +56,7 @@ enum pyr_err api_client_create(const struct api_client_setup *setup,
                                struct pyr_client **ret_client,
                                struct pyr_error *reterr)
 {
-    struct pyr_client_options defaults;
-    pyr_client_options_init(&defaults);
+    const struct pyr_client_options defaults = {0};
     const struct pyr_client_options *given = options ? options : &defaults;
 
     if (given->connections > CLIENT_CONNECTIONS_MAX) {
@@ -74,6 +68,7 @@ enum pyr_err api_client_create(const struct api_client_setup *setup,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, nullptr);
+    (void)pthread_mutex_init(&client->handles_lock, nullptr);
     enum pyr_err err = api_client_init(client, setup, given, reterr);
     if (err != PYR_OK) {
         api_client_free(client);
@@ -115,9 +110,7 @@ enum pyr_err pyr_client_open(const char *addresses,
                              struct pyr_client **ret_client,
                              struct pyr_error *reterr)
 {
-    struct pyr_client_options given;
-    pyr_client_options_init(&given);
-    given = options ? *options : given;
+    const struct pyr_client_options given = options ? *options : (struct pyr_client_options){0};
     TRY(RESERVED_CHECK(&given, reterr));
     struct client_profile profile = {
         .path = given.profile,
@@ -130,11 +123,56 @@ enum pyr_err pyr_client_open(const char *addresses,
     return err;
 }
 
-void pyr_client_close(struct pyr_client *client)
+/* Return PYR_ERR_INVALID, and name the oldest handle, if @client has any. */
+static enum pyr_err check_no_handles(struct pyr_client *client, struct pyr_error *reterr)
 {
-    if (client && api_check_fork(client, nullptr) == PYR_OK) {
-        api_client_free(client);
+    enum pyr_err err = PYR_OK;
+
+    (void)pthread_mutex_lock(&client->handles_lock);
+    const struct api_handle *handle = LIST_FRONT(&client->handles, struct api_handle, node);
+    if (handle && handle->name) {
+        err = err_set(reterr, PYR_ERR_INVALID, "cannot close the client: first close its %s '%s'",
+                      handle->kind, handle->name);
+    } else if (handle) {
+        err = err_set(reterr, PYR_ERR_INVALID, "cannot close the client: first close its %s",
+                      handle->kind);
     }
+    (void)pthread_mutex_unlock(&client->handles_lock);
+    return err;
+}
+
+enum pyr_err pyr_client_close(struct pyr_client *client, struct pyr_error *reterr)
+{
+    if (!client) {
+        return PYR_OK;
+    }
+    TRY(api_check_fork(client, reterr));
+    TRY(check_no_handles(client, reterr));
+    TRY(client_check_unused(client->client, reterr));
+    api_client_free(client);
+    return PYR_OK;
+}
+
+void api_client_close(struct pyr_client *client)
+{
+    enum pyr_err err = pyr_client_close(client, nullptr);
+    ASSERT(err != PYR_ERR_INVALID);
+}
+
+void pyr_client_cancel(struct pyr_client *client)
+{
+    if (api_check_fork(client, nullptr) != PYR_OK) {
+        return;
+    }
+    client_abort(client->client);
+    (void)pthread_mutex_lock(&client->handles_lock);
+    LIST_FOREACH (node, &client->handles) {
+        struct api_handle *handle = container_of(node, struct api_handle, node);
+        if (handle->on_cancel) {
+            handle->on_cancel(handle->ctx);
+        }
+    }
+    (void)pthread_mutex_unlock(&client->handles_lock);
 }
 
 void pyr_client_stat(struct pyr_client *client, struct pyr_client_stats *ret_stat)
@@ -146,6 +184,22 @@ void pyr_client_stat(struct pyr_client *client, struct pyr_client_stats *ret_sta
 }
 
 /* -- Shared helpers -- */
+
+void api_handle_add(struct pyr_client *client, struct api_handle *handle)
+{
+    (void)pthread_mutex_lock(&client->handles_lock);
+    list_push_back(&client->handles, &handle->node);
+    (void)pthread_mutex_unlock(&client->handles_lock);
+}
+
+void api_handle_remove(struct pyr_client *client, struct api_handle *handle)
+{
+    (void)pthread_mutex_lock(&client->handles_lock);
+    if (list_is_linked(&handle->node)) {
+        list_remove(&handle->node);
+    }
+    (void)pthread_mutex_unlock(&client->handles_lock);
+}
 
 enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
 {

@@ -26,11 +26,24 @@ struct table_session {
 
 enum { TABLE_SESSIONS_MAX = 1024 };
 
+/* Part of each producer, consumer or table, by which its client knows that it is open. */
+struct api_handle {
+    const char *kind; /* For messages, such as "table". */
+    const char *name; /* For messages; may be NULL. */
+    /* Ends the handle's waits that are not waits for a call, in pyr_client_cancel. May be NULL. */
+    void (*on_cancel)(void *ctx);
+    void *ctx;
+    struct list_node node;
+};
+
 struct pyr_client {
     struct io *io;
     bool owns_io;
     struct client *client;
     const uint8_t *fork_mark;
+
+    pthread_mutex_t handles_lock; /* Outermost lock. Guards `handles`. */
+    struct list handles;
 
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct list callback_threads;
@@ -62,6 +75,15 @@ enum pyr_err api_client_open(const char *addresses,
                              struct tls_context *tls,
                              struct pyr_client **ret_client,
                              struct pyr_error *reterr);
+
+/** Close @client like pyr_client_close. All of its handles must be closed. */
+void api_client_close(struct pyr_client *client);
+
+/** Keep @client from being closed until api_handle_remove. The caller holds no lock. */
+void api_handle_add(struct pyr_client *client, struct api_handle *handle);
+
+/** Undo api_handle_add, if it was called. The caller holds no lock. */
+void api_handle_remove(struct pyr_client *client, struct api_handle *handle);
 
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */
 enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr);

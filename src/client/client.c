@@ -288,6 +288,28 @@ void client_abort(struct client *client)
     client_unlock(client);
 }
 
+enum pyr_err client_check_aborted(const struct client *client, struct pyr_error *reterr)
+{
+    if (client->is_aborted) {
+        return err_set(reterr, PYR_ERR_CANCELED, "the client was canceled");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err client_check_unused(struct client *client, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+
+    client_lock(client);
+    if (client->topics) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "cannot close the client: first close the handle that reads topic '%s'",
+                      client->topics->name);
+    }
+    client_unlock(client);
+    return err;
+}
+
 void client_fail_on_full_disk(struct client *client)
 {
     client_lock(client);

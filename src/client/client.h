@@ -11,9 +11,11 @@
  * calls can be in flight. The client follows leader changes, avoids failed nodes and retries on
  * busy ones. A call has one of three outcomes:
  *
- *      PYR_OK             it succeeded
- *      PYR_ERR_TIMEOUT    unknown: it was sent, but no response came
- *      any other error    it had no effect
+ *      PYR_OK                    it succeeded
+ *      PYR_ERR_OUTCOME_UNKNOWN   it asked for a change, and no response came
+ *      any other error           it had no effect
+ *
+ * A node reports an unknown outcome as PYR_ERR_TIMEOUT, which the client translates.
  *
  * An idempotent call (`is_idempotent`), such as a read or an append with a sequence number, is also
  * retried when its outcome is unknown. If no node responds, the call fails at its deadline with the
@@ -22,7 +24,7 @@
  * Invariants:
  *   CLI-1  every client call that was started completes exactly once, by its deadline. Neither
  *          connecting nor name resolution delays that
- *   CLI-2  PYR_ERR_TIMEOUT is the only error after which a change may have taken effect
+ *   CLI-2  PYR_ERR_OUTCOME_UNKNOWN is the only error after which a change may have taken effect
  *   CLI-3  client calls that are issued on the same stream (an ordered sequence of calls) reach the
  *          log in the order in which they were started, or not at all
  *
@@ -101,9 +103,15 @@ void client_set_account(struct client *client, uint64_t account);
 /** Return how @client logs in. The strings are valid as long as @client. */
 struct client_login client_login_of(const struct client *client);
 
-/** Make all current and future calls of @client expire at once, so that the threads that wait for
- * them return and @client can be closed. */
+/** Cancel all current and future calls of @client, so that the threads that wait for them return
+ * and @client can be closed. */
 void client_abort(struct client *client);
+
+/** Return PYR_ERR_CANCELED if client_abort was called. Takes no lock. */
+enum pyr_err client_check_aborted(const struct client *client, struct pyr_error *reterr);
+
+/** Return PYR_ERR_INVALID, and name the topic, if @client has one open. */
+enum pyr_err client_check_unused(struct client *client, struct pyr_error *reterr);
 
 /** Make the calls of @client fail at once when a node reports a full disk, instead of retrying
  * until there is space. */
@@ -132,9 +140,9 @@ enum client_refusal {
 /** Return whether the last attempt to connect to @node was refused, and why. */
 enum client_refusal client_refusal_of(struct client *client, struct node_id node);
 
-/** Check whether the bootstrap addresses seem to point at the wrong port, and return PYR_ERR_IO if
- * so. That is the case if no handshake has ever completed, and every address that accepts
- * connections has closed one during the handshake. Does not wait. */
+/** Check whether the bootstrap addresses seem to point at the wrong port, and return
+ * PYR_ERR_UNREACHABLE if so. That is the case if no handshake has ever completed, and every address
+ * that accepts connections has closed one during the handshake. Does not wait. */
 enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);
 
 /* -- Topics -- */
@@ -185,6 +193,14 @@ enum pyr_err client_topic_open_fresh(struct client *client,
                                      struct client_topic **ret_topic,
                                      struct pyr_error *reterr);
 
+/** Open the topic @name with the metadata in the completed @call, which has asked for only that
+ * topic. Does not wait. Returns the error of @call, or PYR_ERR_NOT_FOUND. */
+enum pyr_err client_topic_open_from(struct client *client,
+                                    const char *name,
+                                    const struct client_call *call,
+                                    struct client_topic **ret_topic,
+                                    struct pyr_error *reterr);
+
 /** Open the @count topics @names like client_topic_open, with one metadata request. On error none
  * is left open. */
 enum pyr_err client_topics_open(struct client *client,
@@ -198,8 +214,8 @@ enum pyr_err client_topics_open(struct client *client,
  * Wait until the topic @name, which was just created or extended, accepts appends: each partition
  * that the controller lists has a leader that a quorum has confirmed. @name must be valid.
  *
- * PYR_ERR_NOT_FOUND: the topic has been deleted since. PYR_ERR_TIMEOUT: it is not known to be
- * ready.
+ * PYR_ERR_NOT_FOUND: the topic has been deleted since. PYR_ERR_OUTCOME_UNKNOWN: it is not known to
+ * be ready.
  */
 enum pyr_err client_topic_await_leaders(struct client *client,
                                         const char *name,
@@ -266,9 +282,6 @@ struct client_call {
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
     bool is_idempotent; /* Safe to execute twice. */
-    /* The call changes nothing. So if an earlier attempt got no response, a later error can still
-     * be returned as it is, instead of as an unknown outcome. */
-    bool is_read_only;
     /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
     bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */
@@ -303,8 +316,10 @@ struct client_call {
     uint32_t tries;
     uint8_t redirects; /* How often a METADATA request was redirected to the controller. */
     enum call_state state;
-    uint8_t version;         /* The protocol version of `frame`. */
-    bool is_connecting;      /* Waiting for a connection. */
+    uint8_t version;    /* The protocol version of `frame`. */
+    bool is_connecting; /* Waiting for a connection. */
+    bool is_change;     /* The request asks for a change, unlike a read. */
+    bool is_canceled;
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
     /* A conditional append failed because the log did not end at the expected offset. Later calls
      * in the same client_stream may still succeed. */
@@ -333,7 +348,7 @@ struct client_stream {
  * takes ownership of it, even on error.
  *
  * PYR_ERR_BUSY: too much is in flight, and @call was not started. PYR_ERR_INVALID,
- * PYR_ERR_TOO_LARGE: the message cannot be encoded.
+ * PYR_ERR_TOO_LARGE: the message cannot be encoded. PYR_ERR_CANCELED: the client was aborted.
  */
 enum pyr_err client_call_start(struct client *client,
                                struct client_call *call,
@@ -348,7 +363,8 @@ void client_cork(struct client *client);
 /** Undo client_cork, and send the requests that were held back. */
 void client_uncork(struct client *client);
 
-/** Expire the deadline of the started @call, so that it completes as soon as possible. */
+/** Make the started @call complete as soon as possible: with PYR_ERR_CANCELED, unless it has sent a
+ * change. */
 void client_call_cancel(struct client *client, struct client_call *call);
 
 /** End the started @call, which must not be part of a stream, without running its callback. Return

@@ -108,6 +108,18 @@
 #define PRODUCER_BATCHES_MAX_DEFAULT   5
 #define PRODUCER_MEMORY_BYTES_DEFAULT  ((uint64_t)(32 * MIB))
 
+/* A batch's buffer has at least PRODUCER_BUFFER_BYTES_MIN, and doubles as it fills. It starts at
+ * the size of the partition's previous batch, unless the unused space in all buffers exceeds
+ * 1/PRODUCER_UNUSED_PARTS of the producer's memory limit. */
+constexpr size_t PRODUCER_BUFFER_BYTES_MIN = 512;
+constexpr uint64_t PRODUCER_UNUSED_PARTS = 8;
+
+/* Maximum in-flight batches of one producer, which leaves calls for the client's other users. From
+ * PRODUCER_PIPELINED_MAX on, each partition gets only one, so that those of a stalled node do not
+ * take them all. */
+constexpr uint32_t PRODUCER_IN_FLIGHT_MAX = CLIENT_CALLS_MAX / 2;
+constexpr uint32_t PRODUCER_PIPELINED_MAX = 512;
+
 /* A batch may be sent 1/PRODUCER_LINGER_PARTS of its linger time early, if that saves a wakeup. */
 #define PRODUCER_LINGER_PARTS 4
 

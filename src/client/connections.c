@@ -169,7 +169,7 @@ static const struct client_node *find_slow_node(const struct client *client)
 {
     for (uint32_t index = 0; index < client->node_count; index++) {
         const struct client_node *node = client->nodes[index];
-        if (node->connect_error.code != PYR_ERR_IO && !drops_handshakes(node)) {
+        if (node->connect_error.code != PYR_ERR_UNREACHABLE && !drops_handshakes(node)) {
             return node;
         }
     }
@@ -186,7 +186,7 @@ const struct pyr_error *links_last_error(struct client *client, const struct cli
     }
     /* The call can go to any node, so an error from one node that is down does not explain why it
      * is unsent. Prefer the error of a node that is only slow to accept the connection. */
-    if (call->target == CLIENT_ANY && client->last_error.code == PYR_ERR_IO) {
+    if (call->target == CLIENT_ANY && client->last_error.code == PYR_ERR_UNREACHABLE) {
         node = find_slow_node(client);
         return node ? &node->connect_error : &client->last_error;
     }
@@ -308,9 +308,6 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     client_lock(client);
     if (err == PYR_ERR_NOT_FOUND) {
         link->refusal = CLIENT_REFUSED_BY_HOST;
-        /* Change the error code, because callers would take PYR_ERR_NOT_FOUND to mean that a topic
-         * is missing. */
-        err = err_recode(&error, PYR_ERR_IO);
     } else if (err != PYR_OK || link->refusal == CLIENT_REFUSED_BY_HOST) {
         link->refusal = CLIENT_NOT_REFUSED;
     }
@@ -334,6 +331,10 @@ static void link_open(struct client *client, struct client_node *node, struct cl
             link->failures = 0;
         }
     } else {
+        /* The transport's codes mean something else to callers, such as a missing topic. */
+        if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_IO || err == PYR_ERR_CLOSED) {
+            error.code = PYR_ERR_UNREACHABLE;
+        }
         link_on_failure(client, node, link, &error);
     }
     calls_relink(client);
@@ -566,13 +567,13 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         }
     }
     if (client->setup_error.code != PYR_OK) {
-        return err_set(reterr, PYR_ERR_IO, "%s", client->setup_error.message);
+        return err_set(reterr, PYR_ERR_UNREACHABLE, "%s", client->setup_error.message);
     }
     if (!wrong || client->was_rejected) {
         /* There is no sign of a wrong port. Any other connection error is in client->last_error. */
         return PYR_OK;
     }
-    return err_set(reterr, PYR_ERR_IO,
+    return err_set(reterr, PYR_ERR_UNREACHABLE,
                    "'%s' closed the connection during the handshake; use the node's port for "
                    "native clients (default %d), not its Kafka port (9092), HTTP port or peer port",
                    wrong->address, PORT_CLIENTS);
@@ -613,8 +614,10 @@ static void on_handshake(struct client *client,
     }
     if (response->error != PYR_OK) {
         struct pyr_error error;
-        err_fill(&error, response->error, "node rejected this client: %.*s",
-                 (int)response->message.count, (const char *)response->message.data);
+        bool is_unreachable = response->error == PYR_ERR_IO; /* A relay cannot connect. */
+        err_fill(&error, is_unreachable ? PYR_ERR_UNREACHABLE : response->error,
+                 "node rejected this client: %.*s", (int)response->message.count,
+                 (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
         /* The client's setup is wrong, so retrying cannot help. PYR_ERR_INVALID means, for example,

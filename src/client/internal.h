@@ -125,7 +125,7 @@ struct client {
     pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */
     pthread_t housekeeper;
     bool has_work;
-    bool is_aborted; /* client_abort was called. */
+    _Atomic bool is_aborted; /* client_abort was called. */
     bool fails_on_full_disk;
     bool is_dry_run; /* See client_set_dry_run. */
     bool is_closing;
@@ -276,7 +276,7 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
  * state for that connection; pass NULL to have it looked up. */
 void links_on_response(struct client *client, struct client_link *link, uint64_t connection);
 
-/** Return PYR_ERR_IO if the client's addresses appear to point at the wrong port. Same as
+/** Return PYR_ERR_UNREACHABLE if the client's addresses appear to point at the wrong port. Same as
  * client_check_addresses, but the caller holds the client's lock. */
 enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr);
 

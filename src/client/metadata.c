@@ -371,22 +371,13 @@ static enum pyr_err topic_error(enum pyr_err err, const char *name, struct pyr_e
     return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", name);
 }
 
-enum pyr_err client_get_metadata(struct client *client,
-                                 const char *name,
-                                 struct client_call *call,
-                                 struct pyr_error *reterr)
+/* Check that the successful @call describes the topic @name, for which it has asked. */
+static enum pyr_err topic_check_response(const struct client_call *call,
+                                         const char *name,
+                                         struct pyr_error *reterr)
 {
     const struct wire_metadata_response *response = &call->response.as.metadata_response;
-    struct wire_message message = {.kind = WIRE_METADATA, .as.metadata = {.topic_count = 0}};
 
-    call->is_idempotent = true;
-    if (!name) {
-        return client_call_list(client, call, &message, reterr);
-    }
-    const struct wire_topic_name row = {bytes_of_text(name)};
-    message.as.metadata = (struct wire_metadata){.topics = &row, .topic_count = 1};
-    TRY(api_check_topic(name, reterr));
-    TRY(client_call_sync(client, call, &message, nullptr, reterr));
     if (response->topic_count > 1) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "a node answered a request for topic '%s' with %" PRIu32 " topics", name,
@@ -399,11 +390,30 @@ enum pyr_err client_get_metadata(struct client *client,
     return PYR_OK;
 }
 
+enum pyr_err client_get_metadata(struct client *client,
+                                 const char *name,
+                                 struct client_call *call,
+                                 struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_METADATA, .as.metadata = {.topic_count = 0}};
+
+    call->is_idempotent = true;
+    if (!name) {
+        return client_call_list(client, call, &message, reterr);
+    }
+    const struct wire_topic_name row = {bytes_of_text(name)};
+    message.as.metadata = (struct wire_metadata){.topics = &row, .topic_count = 1};
+    TRY(api_check_topic(name, reterr));
+    TRY(client_call_sync(client, call, &message, nullptr, reterr));
+    return topic_check_response(call, name, reterr);
+}
+
 /* Report why waiting for the metadata of @topic timed out. The caller holds the client's lock. */
 static enum pyr_err topic_timeout_error(struct client *client,
                                         const struct client_topic *topic,
                                         struct pyr_error *reterr)
 {
+    TRY(client_check_aborted(client, reterr));
     TRY(links_check_addresses(client, reterr));
     enum pyr_err err = client->last_error.code;
     if (err != PYR_OK && err != PYR_ERR_TIMEOUT) {
@@ -556,6 +566,34 @@ enum pyr_err client_topic_poll(struct client *client,
     return err;
 }
 
+enum pyr_err client_topic_open_from(struct client *client,
+                                    const char *name,
+                                    const struct client_call *call,
+                                    struct client_topic **ret_topic,
+                                    struct pyr_error *reterr)
+{
+    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+    struct client_topic *topic = nullptr;
+    TRY(client_result(&call->error, reterr));
+    TRY(topic_check_response(call, name, reterr));
+    TRY(client_topic_open_nowait(client, name, &topic, reterr));
+
+    client_lock(client);
+    bool is_authoritative = nodes_apply(client, call, response);
+    if (is_authoritative || !topic->is_known) {
+        topic_update(client, topic, response->topics, is_authoritative);
+    }
+    bool is_known = topic->is_known;
+    client_unlock(client);
+    if (!is_known) {
+        client_topic_close(client, topic);
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the metadata of topic '%s' is incomplete, or memory is short; retry", name);
+    }
+    *ret_topic = topic;
+    return PYR_OK;
+}
+
 enum pyr_err client_topic_open_fresh(struct client *client,
                                      const char *name,
                                      struct client_call *ret_call,
@@ -563,17 +601,7 @@ enum pyr_err client_topic_open_fresh(struct client *client,
                                      struct pyr_error *reterr)
 {
     TRY(api_fetch_metadata(client, name, ret_call, reterr));
-    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
-
-    client_lock(client);
-    struct client_topic *held = topic_retain(client, name);
-    if (held && nodes_apply(client, ret_call, response)) {
-        topic_update(client, held, response->topics, true);
-    }
-    client_unlock(client);
-    enum pyr_err err = client_topic_open(client, name, 0, ret_topic, reterr);
-    client_topic_close(client, held);
-    return err;
+    return client_topic_open_from(client, name, ret_call, ret_topic, reterr);
 }
 
 /* Wait until every partition of @topic has a leader, or until @deadline_ns. This asks for each
@@ -603,7 +631,8 @@ static enum pyr_err leaders_await(struct client *client,
             index++;
         }
         if (index < count) {
-            return err_set(reterr, PYR_ERR_TIMEOUT,
+            TRY(client_check_aborted(client, reterr));
+            return err_set(reterr, PYR_ERR_OUTCOME_UNKNOWN,
                            "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
                            " has no leader after %" PRIu32
                            " ms; check that its nodes are up, or wait longer",
@@ -625,7 +654,7 @@ enum pyr_err client_topic_await_leaders(struct client *client,
     struct client_topic *topic = topic_retain(client, name);
     if (!topic) {
         client_unlock(client);
-        return err_set(reterr, PYR_ERR_TIMEOUT,
+        return err_set(reterr, PYR_ERR_OUTCOME_UNKNOWN,
                        "topic '%s' exists, but the client has no memory to wait for its leaders",
                        name);
     }
@@ -639,11 +668,11 @@ enum pyr_err client_topic_await_leaders(struct client *client,
         /* The topic was created. This user only lacks the permission to describe it. */
         return PYR_OK;
     }
-    if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
+    if (err == PYR_OK || err == PYR_ERR_OUTCOME_UNKNOWN || err == PYR_ERR_NOT_FOUND) {
         return err;
     }
     err_wrap(reterr, "topic '%s' exists, but may not accept appends yet", name);
-    return err_recode(reterr, PYR_ERR_TIMEOUT);
+    return err_recode(reterr, PYR_ERR_OUTCOME_UNKNOWN);
 }
 
 void client_topic_close(struct client *client, struct client_topic *topic)

@@ -82,8 +82,8 @@ void call_end(struct client *client, struct client_call *call)
     client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
     transport_buffer_release(call->frame);
     call->frame = nullptr;
-    if (call->is_outcome_unknown && !call->is_read_only && call->error.code != PYR_OK) {
-        call->error.code = PYR_ERR_TIMEOUT; /* CLI-2 */
+    if (call->is_outcome_unknown && call->is_change && call->error.code != PYR_OK) {
+        call->error.code = PYR_ERR_OUTCOME_UNKNOWN; /* CLI-2 */
     }
     if (stream) {
         list_remove(&call->stream_node);
@@ -229,7 +229,8 @@ static void call_report_expiry(struct client *client, const struct client_call *
                wire_kind_row(header.kind)->name, call->tries, call->error.message);
 }
 
-static void call_expire(struct client *client, struct client_call *call)
+/* Set the error of @call, whose deadline has passed. */
+static void call_explain_expiry(struct client *client, struct client_call *call)
 {
     /* An expired request normally reports a timeout. In two cases it reports the error of its
      * previous attempt instead: if that error was "disk full", or if it was "not leader" and the
@@ -238,9 +239,6 @@ static void call_expire(struct client *client, struct client_call *call)
     bool keeps_reason = call->error.code == PYR_ERR_DISK_FULL ||
                         (call->error.code == PYR_ERR_NOT_LEADER && was_sent_late);
 
-    if (call->state == CALL_SENT) {
-        call->is_outcome_unknown = true;
-    }
     bool is_unanswered = call->state == CALL_SENT && !keeps_reason;
     if (is_unanswered && call->has_node_error) {
         err_wrap(&call->error, "timed out waiting for a response; the previous attempt failed");
@@ -256,7 +254,7 @@ static void call_expire(struct client *client, struct client_call *call)
                  "no controller is available: are enough nodes up?");
     } else if (call->error.code == PYR_OK && links_last_error(client, call)->code != PYR_OK) {
         call->error = *links_last_error(client, call);
-        if (call->target == CLIENT_LEADER && call->error.code == PYR_ERR_IO) {
+        if (call->target == CLIENT_LEADER && call->error.code == PYR_ERR_UNREACHABLE) {
             err_wrap(&call->error, "%s-%" PRIu32 " has no leader that the client can reach",
                      call->partition->topic->name, call->partition->number);
         }
@@ -267,8 +265,20 @@ static void call_expire(struct client *client, struct client_call *call)
     if (links_check_addresses(client, &wrong_port) != PYR_OK) {
         call->error = wrong_port;
     }
-    bool is_canceled = call->deadline_ns == 0 || client->is_aborted;
-    if (!is_canceled) {
+    if (call->is_outcome_unknown) {
+        call->error.code = PYR_ERR_TIMEOUT; /* An attempt has got no response. */
+    }
+}
+
+static void call_expire(struct client *client, struct client_call *call)
+{
+    if (call->state == CALL_SENT) {
+        call->is_outcome_unknown = true;
+    }
+    if (call->is_canceled || client->is_aborted) {
+        err_fill(&call->error, PYR_ERR_CANCELED, "the request was canceled");
+    } else {
+        call_explain_expiry(client, call);
         call_report_expiry(client, call);
     }
     call_end_later(client, call);
@@ -373,12 +383,49 @@ void calls_close(struct client *client)
         if (call->state == CALL_SENT) {
             call->is_outcome_unknown = true;
         }
-        err_fill(&call->error, PYR_ERR_CLOSED, "the client is closing");
+        err_fill(&call->error, PYR_ERR_CANCELED, "the client is closing");
         call_end_later(client, call);
     }
 }
 
 /* -- Starting -- */
+
+/* Return whether a request of @kind can change anything that its caller must know of. A kind that
+ * is missing here merely reports an unknown outcome where a timeout would do. */
+static bool is_change(enum wire_kind kind)
+{
+    switch ((uint32_t)kind) {
+    case WIRE_ACCESS_LIST:
+    case WIRE_CONFIG_LIST:
+    case WIRE_FETCH:
+    case WIRE_FIND_OFFSET:
+    case WIRE_GROUP_CONFIG_LIST:
+    case WIRE_GROUP_DESCRIBE:
+    case WIRE_GROUP_HEARTBEAT:
+    case WIRE_GROUP_JOIN:
+    case WIRE_GROUP_LIST:
+    case WIRE_GROUP_SYNC:
+    case WIRE_LAG:
+    case WIRE_METADATA:
+    case WIRE_NODE_STATUS:
+    case WIRE_OFFSETS_FETCH:
+    case WIRE_PRODUCER_ID:
+    case WIRE_PRODUCER_LIST:
+    case WIRE_QUERY_LOG:
+    case WIRE_QUORUM:
+    case WIRE_SCHEMA_ACCESS:
+    case WIRE_SCHEMA_LOOKUP:
+    case WIRE_SHARE_STAT:
+    case WIRE_TABLE_READ:
+    case WIRE_TABLE_SCAN:
+    case WIRE_TABLE_STAT:
+    case WIRE_TXN_DESCRIBE:
+    case WIRE_TXN_LIST:
+        return false;
+    default:
+        return true;
+    }
+}
 
 /* Encode the header of @message in front of the payload in @frame, or the whole message into a new
  * frame if @frame is NULL. */
@@ -442,7 +489,7 @@ static struct transport_buffer *call_register(struct client *client,
         call->log = call->partition->log;
     }
     list_push_front(&client->waiting, &call->list_node);
-    if (call->deadline_ns < client->wake_ns) {
+    if (call->deadline_ns < client->wake_ns || client->is_aborted) {
         client_wake(client);
     }
     struct client_stream *stream = call->stream;
@@ -506,11 +553,14 @@ enum pyr_err client_call_start(struct client *client,
     call->frame = frame;
     call->tries = 0;
     call->is_outcome_unknown = false;
+    call->is_canceled = false;
+    call->is_change = is_change(message->kind);
     client_lock(client);
-    bool is_taken = !client->is_closing && slot_acquire(client, call);
+    bool is_taken = !client->is_closing && !client->is_aborted && slot_acquire(client, call);
     client_unlock(client);
     if (!is_taken) {
         transport_buffer_release(frame);
+        TRY(client_check_aborted(client, reterr));
         return err_set(reterr, PYR_ERR_BUSY, "too many requests in flight (maximum %d)",
                        CLIENT_CALLS_MAX);
     }
@@ -559,6 +609,7 @@ void client_call_cancel(struct client *client, struct client_call *call)
 {
     client_lock(client);
     call->deadline_ns = 0;
+    call->is_canceled = true;
     client_wake(client);
     client_unlock(client);
 }

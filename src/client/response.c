@@ -219,8 +219,8 @@ static bool call_apply_status(struct client *client,
              (const char *)status->message.data);
     call->has_node_error = status->err != PYR_ERR_NOT_LEADER;
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
-        /* Make the request expire instead of failing it here. It then reports a timeout if an
-         * earlier attempt may have taken effect. */
+        /* Make the request expire instead of failing it here. It then reports an unknown outcome if
+         * an earlier attempt may have taken effect. */
         call->deadline_ns = io_now_mono_ns(client->io);
     }
     /* Do not resend a table write whose outcome is final, or whose producer the leader has
@@ -368,7 +368,7 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
 
     client_lock(client);
     if (from->tls && tls_error(from->tls)[0] != '\0') {
-        err_fill(&client->setup_error, PYR_ERR_IO, "%s", reason);
+        err_fill(&client->setup_error, PYR_ERR_UNREACHABLE, "%s", reason);
         client->last_error = client->setup_error;
     }
     links_on_closed(client, connection.value, reason);

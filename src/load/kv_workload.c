@@ -325,7 +325,7 @@ void kv_workload_close(struct kv_workload *workload)
     }
     IGNORE_ERROR(pyr_kv_close(workload->kv, nullptr), "the run is over");
     IGNORE_ERROR(pyr_store_close(workload->store, nullptr), "no table is open");
-    pyr_client_close(workload->client);
+    api_client_close(workload->client);
     free(workload->workers);
     free(workload->filler);
     free(workload->fill_batch);

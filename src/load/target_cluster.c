@@ -119,7 +119,8 @@ static enum pyr_err convert_error(struct cluster_target *cluster,
                                   const struct pyr_error *why,
                                   struct pyr_error *reterr)
 {
-    bool is_late = why->code == PYR_ERR_TIMEOUT || why->code == PYR_ERR_NOT_LEADER;
+    bool is_late = why->code == PYR_ERR_TIMEOUT || why->code == PYR_ERR_OUTCOME_UNKNOWN ||
+                   why->code == PYR_ERR_NOT_LEADER;
     ASSERT(why->code != PYR_OK);
     if (!is_late) {
         return err_set(reterr, why->code, "%s", why->message);
@@ -174,8 +175,7 @@ static enum pyr_err cluster_wait(struct load_target *target,
     if (done->error.code == PYR_OK) {
         return PYR_OK;
     }
-    if (done->error.code == PYR_ERR_TIMEOUT && done->call.has_node_error) {
-        /* As in convert_error(), the code must not be PYR_ERR_TIMEOUT. */
+    if (done->error.code == PYR_ERR_OUTCOME_UNKNOWN && done->call.has_node_error) {
         return err_set(reterr, PYR_ERR_BUSY, "not acknowledged within %s: %s",
                        format_duration((uint64_t)cluster->options->timeout_ns).text,
                        done->error.message);
@@ -390,7 +390,7 @@ static void cluster_close(struct load_target *target)
     if (cluster->api) {
         client_topic_close(cluster->api->client, cluster->topic);
     }
-    pyr_client_close(cluster->api);
+    api_client_close(cluster->api);
     free(cluster->lanes);
     free(cluster);
 }

@@ -11,6 +11,7 @@
 #include "admin/describe.h"
 #include "admin/format.h"
 #include "base/strbuf.h"
+#include "client/admin/topics.h"
 #include "load/target.h"
 #include "wire/topic_row.h"
 
@@ -19,23 +20,29 @@ static enum pyr_err create_topic(struct pyr_client *api,
                                  const struct load_options *options,
                                  struct pyr_error *reterr)
 {
-    struct pyr_topic_options topic;
-    pyr_topic_options_init(&topic);
-    topic.partitions = (uint32_t)MAX(options->partitions, 1);
+    static const char *const policies[] = {[PYR_SYNC_ALWAYS] = "always",
+                                           [PYR_SYNC_BATCH] = "batch",
+                                           [PYR_SYNC_OS] = "os"};
+    struct client_topic_change topic = {.name = options->topic,
+                                        .partition_count = (uint32_t)MAX(options->partitions, 1),
+                                        .may_exist = true};
+
     if (options->sync_text) {
-        topic.sync = options->sync;
+        client_topic_set(&topic, TOPIC_CONFIG_SYNC, policies[options->sync]);
     }
     if (options->has_sync_interval) {
-        topic.sync_interval_ms = options->sync_interval_ms;
+        client_topic_set_number(&topic, TOPIC_CONFIG_SYNC_INTERVAL_MS, options->sync_interval_ms);
     }
-    topic.segment_bytes = (uint64_t)options->segment_bytes;
-    topic.retention_bytes = (uint64_t)options->retention_bytes;
-    topic.table.is_enabled = options->table > 0;
-    enum pyr_err err = pyr_topic_create(api, options->topic, &topic, reterr);
-    if (err == PYR_ERR_EXISTS) {
-        return client_topic_await_leaders(api->client, options->topic, reterr);
+    if (options->segment_bytes > 0) {
+        client_topic_set_number(&topic, TOPIC_CONFIG_SEGMENT_BYTES, options->segment_bytes);
     }
-    return err;
+    if (options->retention_bytes > 0) {
+        client_topic_set_number(&topic, TOPIC_CONFIG_RETENTION_BYTES, options->retention_bytes);
+    }
+    if (options->table > 0) {
+        client_topic_set(&topic, TOPIC_CONFIG_TABLE, "true");
+    }
+    return client_topic_create(api->client, &topic, reterr);
 }
 
 static bool is_always_synced(const struct wire_topic *topic)

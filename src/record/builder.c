@@ -37,6 +37,14 @@ void builder_init(struct builder *builder, struct bytes_mut memory)
     };
 }
 
+void builder_move(struct builder *builder, struct bytes_mut memory)
+{
+    ASSERT(memory.count >= builder->used);
+
+    builder->data = memcpy(memory.data, builder->data, builder->used);
+    builder->capacity = MIN(memory.count, BATCH_BYTES_MAX);
+}
+
 void builder_init_from(struct builder *builder,
                        struct bytes_mut memory,
                        const struct batch_header *header)

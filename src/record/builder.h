@@ -82,6 +82,9 @@ struct builder {
  * batch is sealed. At most BATCH_BYTES_MAX bytes are used. */
 void builder_init(struct builder *builder, struct bytes_mut memory);
 
+/** Copy the batch so far into the larger @memory, and continue it there. */
+void builder_move(struct builder *builder, struct bytes_mut memory);
+
 /** Encode @record at the next offset. The first record's timestamp becomes the base timestamp.
  * Returns PYR_ERR_TOO_LARGE if the record does not fit in the remaining space. */
 enum pyr_err builder_add(struct builder *builder,

@@ -8,6 +8,7 @@
  * With a client profile, the address may be '', which selects the profile's servers.
  */
 #include "base/parse.h"
+#include "client/api.h"
 #include "sql/vtab.h"
 
 SQLITE_EXTENSION_INIT1
@@ -30,7 +31,7 @@ static enum pyr_err extension_connect(struct extension *extension,
 {
     static const char *const levels[] = {"leader", "local", "quorum"};
     struct sql_catalog *catalog = &extension->catalog;
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     size_t index = 0;
 
     if (!addresses || !level || parse_choice(level, levels, 3, &index, nullptr) != PYR_OK) {
@@ -51,9 +52,8 @@ static enum pyr_err extension_connect(struct extension *extension,
         return sql_catalog_refresh(catalog, reterr);
     }
     /* An earlier attempt may have failed after it opened a client. */
-    pyr_client_close(catalog->client);
+    api_client_close(catalog->client);
     catalog->client = nullptr;
-    pyr_client_options_init(&options);
     options.profile = profile;
     TRY(pyr_client_open(addresses[0] ? addresses : nullptr, &options, &catalog->client, reterr));
     TRY(sql_catalog_refresh(catalog, reterr));
@@ -81,7 +81,7 @@ static void extension_free(void *ctx)
 {
     struct extension *extension = ctx;
     sql_catalog_deinit(&extension->catalog);
-    pyr_client_close(extension->catalog.client);
+    api_client_close(extension->catalog.client);
     sqlite3_free(extension->addresses);
     sqlite3_free(extension);
 }

@@ -51,6 +51,7 @@ struct result {
 
 struct pyr_sql {
     struct sql_catalog catalog;
+    struct api_handle handle;
     struct pyr_sql_options options;
     bool saw_volatile; /* SQLite has compiled a call, such as random(), that must not be cached. */
     bool has_row_value_view; /* A view may compare a row value with IN. */
@@ -820,6 +821,10 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
         sql->options.result_bytes_max = RESULT_BYTES_DEFAULT;
     }
     sql->catalog.client = client;
+    if (client) {
+        sql->handle.kind = "SQL session";
+        api_handle_add(client, &sql->handle);
+    }
     sql->catalog.level = sql->options.level;
     enum pyr_err err = open_catalog(&sql->catalog, reterr);
     if (err != PYR_OK) {
@@ -849,6 +854,9 @@ enum pyr_err pyr_sql_close(struct pyr_sql *sql, struct pyr_error *reterr)
         for (struct result *next; sql->results; sql->results = next) {
             next = sql->results->next;
             result_free(sql->results);
+        }
+        if (sql->catalog.client) {
+            api_handle_remove(sql->catalog.client, &sql->handle);
         }
         sql_catalog_deinit(&sql->catalog);
         sqlite3_free(sql);

@@ -234,7 +234,7 @@ static enum pyr_err fix_firsts(struct sql_cursor *cursor, struct pyr_error *rete
 static enum pyr_err topic_start(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct topic_scan *scan = cursor->state;
-    struct pyr_consumer_options options;
+    struct pyr_consumer_options options = {0};
 
     sqlite3_free(scan->firsts);
     *scan = (struct topic_scan){.consumer = scan->consumer};
@@ -243,7 +243,6 @@ static enum pyr_err topic_start(struct sql_cursor *cursor, struct pyr_error *ret
     if (scan->consumer) {
         return PYR_OK;
     }
-    pyr_consumer_options_init(&options);
     options.level = cursor->vtab->catalog->level;
     if ((cursor->limit > 0 && cursor->limit < SHORT_SCAN_ROWS) ||
         scan->bounds[OFFSET].last - SHORT_SCAN_ROWS < scan->bounds[OFFSET].first) {
@@ -278,7 +277,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
         return PYR_OK;
     }
     return pyr_consumer_assign(scan->consumer, cursor->vtab->name, (int32_t)number, offsets.first,
-                               reterr);
+                               -1, reterr);
 }
 
 static enum pyr_err handle_gap(struct sql_cursor *cursor, struct pyr_error *reterr)
@@ -415,7 +414,7 @@ static void topic_end(struct sql_cursor *cursor)
 {
     struct topic_scan *scan = cursor->state;
 
-    pyr_consumer_close(scan->consumer);
+    IGNORE_ERROR(pyr_consumer_close(scan->consumer, nullptr), "it has nothing to commit");
     sqlite3_free(scan->firsts);
 }
 

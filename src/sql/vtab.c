@@ -438,7 +438,7 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const char *name = cluster->topics[index].name;
         if (strcmp(name, vtab->name) == 0) {
-            is_table = cluster->topics[index].options.table.is_enabled && !strchr(words[0], ':');
+            is_table = cluster->topics[index].is_table && !strchr(words[0], ':');
         } else if (sqlite3_stricmp(name, vtab->name) == 0 && strcmp(words[0], words[2]) == 0) {
             err = err_set(reterr, PYR_ERR_INVALID,
                           "there is also a topic '%s', and SQL ignores case; choose one with "
@@ -765,7 +765,7 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
         err = sql_catalog_add(catalog, topic->name, nullptr, reterr);
-        if (err == PYR_OK && topic->options.table.is_enabled) {
+        if (err == PYR_OK && topic->is_table) {
             char *name = sqlite3_mprintf("%s:changes", topic->name);
             err = sql_catalog_add(catalog, name, nullptr, reterr);
             sqlite3_free(name);

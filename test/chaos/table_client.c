@@ -60,9 +60,10 @@ static void require(bool is_true, const char *what, const char *detail)
 /* Return whether a call has succeeded. A failure must be one that a fault can cause. */
 static bool succeeded(enum pyr_err err, const struct pyr_error *error)
 {
-    require(err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY ||
-                err == PYR_ERR_NOT_LEADER || err == PYR_ERR_DISK_FULL || err == PYR_ERR_IO ||
-                err == PYR_ERR_FAILED || err == PYR_ERR_CORRUPT,
+    require(err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_OUTCOME_UNKNOWN ||
+                err == PYR_ERR_UNREACHABLE || err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
+                err == PYR_ERR_DISK_FULL || err == PYR_ERR_IO || err == PYR_ERR_FAILED ||
+                err == PYR_ERR_CORRUPT,
             err_name(err), error->message);
     if (err != PYR_OK) {
         (void)printf("# %s: %s\n", err_name(err), error->message);
@@ -246,7 +247,7 @@ static void run_write(struct worker *worker, enum workload_task task, struct his
         }
     }
     /* Any other error promises that the write has no effect. If it has one, a later read fails. */
-    if (op->kind != HISTORY_UNKNOWN || err == PYR_ERR_TIMEOUT) {
+    if (op->kind != HISTORY_UNKNOWN || err == PYR_ERR_OUTCOME_UNKNOWN) {
         print_op(op);
         workload_remember(&worker->workload, op);
     }
@@ -355,7 +356,7 @@ static void fill(struct pyr_kv *kv)
 
 int main(int argc, char **argv)
 {
-    struct pyr_client_options client_options;
+    struct pyr_client_options client_options = {0};
     struct pyr_client *client = nullptr;
     struct pyr_kv *handles[PYR_LEVEL_QUORUM + 1] = {0}; /* One for each read level. */
     static struct worker workers[WORKER_COUNT + 1];     /* The last one is the watcher. */
@@ -366,7 +367,6 @@ int main(int argc, char **argv)
             "table_client ADDRESSES TABLE SEED [CA USER PASSWORD]");
     uint64_t seed = strtoull(argv[3], nullptr, 10);
     (void)setvbuf(stdout, nullptr, _IOLBF, 0);
-    pyr_client_options_init(&client_options);
     client_options.timeout_ms = TIMEOUT_MS;
     if (argc == 7) {
         client_options.tls_ca_file = argv[4];
@@ -407,6 +407,6 @@ int main(int argc, char **argv)
     for (int level = 0; level <= PYR_LEVEL_QUORUM; level++) {
         IGNORE_ERROR(pyr_kv_close(handles[level], nullptr), "the program is done with it");
     }
-    pyr_client_close(client);
+    require(pyr_client_close(client, &error) == PYR_OK, "close", error.message);
     return 0;
 }

@@ -192,15 +192,14 @@ static void poll_watch(void)
 
 static void join(struct member *member)
 {
-    struct pyr_group_options options;
+    struct pyr_group_options options = {0};
 
-    pyr_group_options_init(&options);
     options.topics = &loop.table;
     options.topic_count = 1;
     options.session_ms = 2000;
     options.commit_ms = 200;
     member->is_leaving = false;
-    REQUIRE(pyr_consumer_join_start(member->consumer, "loop", &options, nullptr) == PYR_OK);
+    REQUIRE(pyr_consumer_join(member->consumer, "loop", &options, nullptr) == PYR_OK);
 }
 
 static void poll_member(struct member *member, int64_t timeout_ms)
@@ -208,7 +207,7 @@ static void poll_member(struct member *member, int64_t timeout_ms)
     struct pyr_batch batch;
 
     if (member->is_leaving) {
-        bool has_left = pyr_consumer_leave_within(member->consumer, 0, nullptr) != PYR_ERR_TIMEOUT;
+        bool has_left = pyr_consumer_leave(member->consumer, 0, nullptr) != PYR_ERR_TIMEOUT;
         member->is_leaving = !has_left;
         if (has_left && member->rejoins) {
             join(member);
@@ -233,14 +232,16 @@ static void poll_restless(void)
 
 static void check_commit(void)
 {
-    bool is_pending = pyr_consumer_commit_wait(loop.steady.consumer, 0, nullptr) == PYR_ERR_TIMEOUT;
+    bool is_pending = pyr_consumer_wait(loop.steady.consumer, 0, nullptr) == PYR_ERR_TIMEOUT;
 
     loop.fds[FD_COMMIT].fd = is_pending ? loop.commit_fd : -1;
 }
 
 static void commit(void)
 {
-    REQUIRE(pyr_consumer_commit_start(loop.steady.consumer, nullptr) == PYR_OK);
+    enum pyr_err err = pyr_consumer_commit(loop.steady.consumer, 0, nullptr);
+
+    REQUIRE(err == PYR_OK || err == PYR_ERR_TIMEOUT);
     check_commit();
 }
 
@@ -296,10 +297,9 @@ static struct pyr_client *client;
 
 static void open_service(void)
 {
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
 
-    pyr_producer_options_init(&options);
-    options.is_polled = 1;
+    options.is_polled = true;
     options.batch_bytes = 16 << 10;
     options.memory_bytes_max = 1 << 20;
     REQUIRE(pyr_producer_open(client, loop.table, &options, &loop.producer, nullptr) == PYR_OK);
@@ -313,8 +313,7 @@ static void open_service(void)
                                         nullptr) == PYR_OK);
         join(members[index]);
     }
-    REQUIRE(pyr_consumer_commit_descriptor(loop.steady.consumer, &loop.commit_fd, nullptr) ==
-            PYR_OK);
+    REQUIRE(pyr_consumer_wait_descriptor(loop.steady.consumer, &loop.commit_fd, nullptr) == PYR_OK);
     loop.restless.rejoins = true;
     loop.fds[FD_COMMIT].fd = -1;
     for (int index = 0; index < FD_COUNT; index++) {
@@ -403,7 +402,7 @@ static void finish(void)
 
 int main(int argc, char **argv)
 {
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     struct pyr_client *watching = nullptr;
     struct pyr_kv *kv = nullptr;
     struct pyr_consumer_stats stat;
@@ -411,7 +410,6 @@ int main(int argc, char **argv)
 
     /* Opening a watch blocks. The other client has yet to connect when the resolver slows down. */
     loop.table = argv[2];
-    pyr_client_options_init(&options);
     options.timeout_ms = 120000;
     REQUIRE(pyr_client_open(argv[1], &options, &watching, nullptr) == PYR_OK);
     REQUIRE(pyr_kv_connect(watching, loop.table, nullptr, &kv, nullptr) == PYR_OK);
@@ -427,12 +425,12 @@ int main(int argc, char **argv)
     REQUIRE(stat.assignments > 0 && stat.commits > 0 && stat.records > 0);
     (void)printf("%u records\n", loop.started);
     slow_resolver_set(nullptr, 0);
-    pyr_consumer_close(loop.steady.consumer);
-    pyr_consumer_close(loop.restless.consumer);
-    pyr_producer_close(loop.producer);
+    REQUIRE(pyr_consumer_close(loop.steady.consumer, nullptr) == PYR_OK);
+    REQUIRE(pyr_consumer_close(loop.restless.consumer, nullptr) == PYR_OK);
+    REQUIRE(pyr_producer_close(loop.producer, nullptr) == PYR_OK);
     pyr_kv_watch_close(loop.watch);
     REQUIRE(pyr_kv_close(kv, nullptr) == PYR_OK);
-    pyr_client_close(client);
-    pyr_client_close(watching);
+    REQUIRE(pyr_client_close(client, nullptr) == PYR_OK);
+    REQUIRE(pyr_client_close(watching, nullptr) == PYR_OK);
     return 0;
 }

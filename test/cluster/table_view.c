@@ -57,6 +57,9 @@ int main(int argc, char **argv)
     if (pyr_kv_close(view, nullptr) != PYR_OK || pyr_kv_close(kv, nullptr) != PYR_OK) {
         return 1;
     }
-    pyr_client_close(client);
+    if (pyr_client_close(client, &error) != PYR_OK) {
+        (void)fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return 0;
 }

@@ -15,158 +15,15 @@
 #include "client/api.h"
 #include "client/consumer/group_member.h"
 #include "client/consumer/internal.h"
+#include "client/producer/bulk.h"
 #include "client/producer/partition_producer.h"
+#include "cluster/api_fixture.h"
 #include "lib/case.h"
 #include "record/partitioner.h"
 #include "server/dev_cluster.h"
 
-enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 9000 };
-
 /* In total, more unprocessed data than one connection can buffer. */
 enum { LARGE_PARTITIONS = 48, LARGE_EACH = 6, LARGE_BYTES = 1 << 19, LARGE_FETCH_BYTES = 2 << 20 };
-
-/* -- Fixture -- */
-
-struct fixture {
-    struct dev_cluster *dev_cluster;
-    struct pyr_client *client;
-    struct pyr_producer *producer;
-    int appended;
-    bool is_manual;        /* Disables automatic offset commits. */
-    int64_t begin;         /* Start position for a group without committed offsets. */
-    int seen[2 * RECORDS]; /* Number of times each record was read. */
-};
-
-/* A consumer and the state updated by its rebalance callbacks. */
-struct reader {
-    struct pyr_consumer *consumer;
-    int assigned;    /* Number of assigned partitions. */
-    int revocations; /* Number of times its partitions were revoked. */
-};
-
-static void failed(void *)
-{
-    (void)fputs("a node has failed\n", stderr);
-    abort();
-}
-
-static void fixture_open(struct fixture *fixture, int64_t nodes)
-{
-    static const char *const assignments[] = {"storage.wal.file_bytes=1MiB",
-                                              "storage.wal.files_max=2", "log.file=/dev/null"};
-    const struct dev_cluster_options options = {.dir = case_dir(),
-                                                .nodes = nodes,
-                                                .assignments = assignments,
-                                                .assignment_count = 3,
-                                                .failed = failed};
-    struct pyr_topic_options topic;
-    struct pyr_error error = {0};
-    *fixture = (struct fixture){.begin = PYR_READ_FIRST};
-    CHECK_INT(dev_cluster_start(&options, &fixture->dev_cluster, &error), PYR_OK);
-    CHECK_INT(pyr_client_open(dev_cluster_client_address(fixture->dev_cluster, 0), nullptr,
-                              &fixture->client, &error),
-              PYR_OK);
-    pyr_topic_options_init(&topic);
-    topic.partitions = PARTITIONS;
-    CHECK_INT(pyr_topic_create(fixture->client, "orders", &topic, &error), PYR_OK);
-    CHECK_INT(pyr_producer_open(fixture->client, "orders", nullptr, &fixture->producer, &error),
-              PYR_OK);
-}
-
-static void fixture_close(struct fixture *fixture)
-{
-    pyr_producer_close(fixture->producer);
-    pyr_client_close(fixture->client);
-    CHECK(dev_cluster_stop(fixture->dev_cluster));
-}
-
-/* Check, without waiting, that @partition of @topic has a leader. */
-static void check_leader(struct fixture *fixture, const char *topic, uint32_t partition)
-{
-    struct pyr_replicas *replicas = nullptr;
-    CHECK_INT(pyr_replicas_read(fixture->client, topic, partition, &replicas, nullptr), PYR_OK);
-    CHECK(replicas->leader > 0);
-    pyr_replicas_free(replicas);
-}
-
-/* Append RECORDS numbered records, spread over all partitions. */
-static void append(struct fixture *fixture)
-{
-    for (int count = 0; count < RECORDS; count++, fixture->appended++) {
-        const struct pyr_record record = {.value = &fixture->appended,
-                                          .value_bytes = sizeof fixture->appended};
-        CHECK_INT(pyr_producer_start(fixture->producer, count % PARTITIONS, &record, nullptr,
-                                     nullptr, nullptr),
-                  PYR_OK);
-    }
-    CHECK_INT(pyr_producer_flush(fixture->producer, nullptr), PYR_OK);
-}
-
-static void assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
-{
-    struct reader *reader = ctx;
-    CHECK_TEXT(topic, "orders");
-    CHECK(partition < 2 * PARTITIONS);
-    CHECK(offset >= -1);
-    reader->assigned++;
-}
-
-static void revoked(void *ctx, bool is_lost)
-{
-    struct reader *reader = ctx;
-    CHECK(!is_lost);
-    reader->assigned = 0;
-    reader->revocations++;
-}
-
-static void reader_open(struct reader *reader, struct fixture *fixture)
-{
-    static const char *const topics[] = {"orders"};
-    struct pyr_group_options options;
-    struct pyr_error error = {0};
-    pyr_group_options_init(&options);
-    options.topics = topics;
-    options.topic_count = 1;
-    options.session_ms = SESSION_MS;
-    options.poll_ms_max = SESSION_MS;
-    options.on_assigned = assigned;
-    options.on_revoked = revoked;
-    options.ctx = reader;
-    options.start_offset = fixture->begin;
-    options.commit_ms = fixture->is_manual ? 0 : options.commit_ms;
-    *reader = (struct reader){0};
-    CHECK_INT(pyr_consumer_open(fixture->client, nullptr, &reader->consumer, &error), PYR_OK);
-    CHECK_INT(pyr_consumer_join(reader->consumer, "billing", &options, &error), PYR_OK);
-}
-
-/* Poll once and count the records returned. */
-static void reader_poll(struct reader *reader, struct fixture *fixture)
-{
-    struct pyr_batch batch;
-    struct pyr_error error;
-    enum pyr_err err = pyr_consumer_poll(reader->consumer, POLL_MS, &batch, &error);
-    if (err != PYR_OK) {
-        CHECK_INT(err, PYR_ERR_TIMEOUT);
-        return;
-    }
-    for (size_t index = 0; index < batch.record_count; index++) {
-        int number = 0;
-        memcpy(&number, batch.records[index].value, sizeof number);
-        fixture->seen[number]++;
-    }
-}
-
-/* Return whether every appended record has been read. */
-static bool is_read(const struct fixture *fixture)
-{
-    bool is_read = true;
-    for (int number = 0; number < fixture->appended; number++) {
-        is_read &= fixture->seen[number] > 0;
-    }
-    return is_read;
-}
-
-/* -- Tests -- */
 
 /* Check that the group committed a leader epoch for the first partition, and replace it with a
  * later one, as if the group had read from a leader whose records were lost. Return the offset. */
@@ -210,8 +67,8 @@ TEST(group, detects_truncation_when_it_resumes)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
     }
-    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     int64_t offset = committed_epoch_raise(fixture.client->client);
 
     reader_open(&reader, &fixture);
@@ -225,7 +82,7 @@ TEST(group, detects_truncation_when_it_resumes)
         }
     }
     CHECK_INT(gap_count, 1);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -250,8 +107,8 @@ SLOW_TEST(group, rebalances_when_a_member_leaves)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&readers[count % 2], &fixture);
     }
-    CHECK_INT(pyr_consumer_commit(readers[0].consumer, nullptr), PYR_OK);
-    pyr_consumer_close(readers[0].consumer);
+    CHECK_INT(pyr_consumer_commit(readers[0].consumer, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_close(readers[0].consumer, nullptr), PYR_OK);
     append(&fixture);
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&readers[1], &fixture);
@@ -261,7 +118,62 @@ SLOW_TEST(group, rebalances_when_a_member_leaves)
     for (int number = 0; number < fixture.appended; number++) {
         CHECK_INT(fixture.seen[number], 1);
     }
-    pyr_consumer_close(readers[1].consumer);
+    CHECK_INT(pyr_consumer_close(readers[1].consumer, nullptr), PYR_OK);
+    fixture_close(&fixture);
+}
+
+/* Return the paused partitions of @reader, as a bit for each. */
+static unsigned paused_of(const struct reader *reader)
+{
+    struct pyr_progress partitions[PARTITIONS];
+    size_t count = pyr_consumer_progress(reader->consumer, partitions, PARTITIONS);
+    unsigned paused = 0;
+
+    for (size_t index = 0; index < count; index++) {
+        paused |= (unsigned)partitions[index].is_paused << partitions[index].partition;
+    }
+    return paused;
+}
+
+/* Poll @reader, and @other unless it is NULL, until @reader has @count partitions. */
+static void await_assignment(struct fixture *fixture,
+                             struct reader *reader,
+                             struct reader *other,
+                             int count)
+{
+    while (reader->assigned != count) {
+        reader_poll(reader, fixture);
+        if (other) {
+            reader_poll(other, fixture);
+        }
+    }
+}
+
+SLOW_TEST(group, pause_survives_a_rebalance)
+{
+    struct fixture fixture;
+    struct reader first;
+    struct reader second;
+    struct pyr_progress kept[PARTITIONS / 2];
+    fixture_open(&fixture, 1);
+    reader_open(&first, &fixture);
+    await_assignment(&fixture, &first, nullptr, PARTITIONS);
+
+    for (int32_t number = 0; number < PARTITIONS; number++) {
+        pyr_consumer_pause(first.consumer, "orders", number);
+    }
+    reader_open(&second, &fixture);
+    await_assignment(&fixture, &first, &second, PARTITIONS / 2);
+    CHECK_INT(pyr_consumer_progress(first.consumer, kept, COUNT_OF(kept)), COUNT_OF(kept));
+    CHECK_INT(paused_of(&first), 1U << kept[0].partition | 1U << kept[1].partition);
+
+    /* A pause of the whole topic also covers the partitions that the member gets later. */
+    pyr_consumer_pause(second.consumer, "orders", PYR_PARTITION_ALL);
+    CHECK_INT(pyr_consumer_close(first.consumer, nullptr), PYR_OK);
+    await_assignment(&fixture, &second, nullptr, PARTITIONS);
+    CHECK_INT(paused_of(&second), (1U << PARTITIONS) - 1);
+
+    CHECK_INT(pyr_consumer_close(second.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -276,12 +188,12 @@ TEST(group, resumes_at_committed_offsets)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
     }
-    CHECK_INT(pyr_consumer_commit_start(reader.consumer, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
-    pyr_consumer_leave(reader.consumer);
+    commit_in_background(&reader);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_leave(reader.consumer, -1, nullptr), PYR_OK);
     CHECK_INT(reader.assigned, 0);
-    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_ERR_INVALID);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, -1, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
 
     append(&fixture);
     reader_open(&reader, &fixture);
@@ -293,7 +205,7 @@ TEST(group, resumes_at_committed_offsets)
         CHECK_INT(fixture.seen[number], 1);
     }
     CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_ERR_CONDITION);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_OK);
     CHECK_INT(pyr_group_delete(fixture.client, "billing", nullptr), PYR_ERR_NOT_FOUND);
     fixture_close(&fixture);
@@ -312,7 +224,7 @@ TEST(group, close_completes_queued_commit)
     reader_open(&reader, &fixture);
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
-        CHECK_INT(pyr_consumer_commit_start(reader.consumer, nullptr), PYR_OK);
+        commit_in_background(&reader);
         bool is_first =
             !is_begun && fixture.seen[0] + fixture.seen[1] + fixture.seen[2] + fixture.seen[3] > 0;
         if (is_first) {
@@ -321,7 +233,7 @@ TEST(group, close_completes_queued_commit)
             is_begun = true;
         }
     }
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
 
     append(&fixture);
     reader_open(&reader, &fixture);
@@ -332,7 +244,7 @@ TEST(group, close_completes_queued_commit)
     for (int number = 0; number < fixture.appended; number++) {
         CHECK_INT(fixture.seen[number], 1);
     }
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -360,7 +272,7 @@ TEST(group, stores_initial_position)
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
         reader_poll(&reader, &fixture);
     }
-    pyr_consumer_close(reader.consumer); /* Without a commit. */
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK); /* Without a commit. */
     memset(fixture.seen + RECORDS, 0, sizeof(int) * RECORDS);
     reader_open(&reader, &fixture);
     for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
@@ -368,7 +280,7 @@ TEST(group, stores_initial_position)
     }
 
     CHECK(is_read(&fixture));
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -401,10 +313,10 @@ SLOW_TEST(group, reports_auto_commit_failure)
     CHECK(strstr(error.message, "cannot commit the group's offsets: ") != nullptr);
 
     source->assignment = share;
-    CHECK_INT(pyr_consumer_commit(reader.consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, -1, nullptr), PYR_OK);
     err = pyr_consumer_poll(reader.consumer, 0, &batch, &error);
     CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -469,12 +381,12 @@ TEST(group, admin_describes_and_resets_offsets)
         reader_poll(&reader, &fixture);
     }
     check_group(&fixture, true, -1);
-    CHECK_INT(pyr_consumer_commit(reader.consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, -1, &error), PYR_OK);
     check_group(&fixture, true, 0);
     CHECK_INT(pyr_group_reset(fixture.client, "billing", "orders", 0, PYR_READ_FIRST, &error),
               PYR_ERR_CONDITION);
     CHECK_TEXT(error.message, "group 'billing': the group has members");
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     append(&fixture);
     check_group(&fixture, false, EACH);
 
@@ -531,14 +443,13 @@ static void await_replicas(struct fixture *fixture, int32_t first, int32_t secon
 TEST(copies, move_to_requested_nodes)
 {
     static struct fixture fixture;
-    struct pyr_topic_options topic;
+    struct pyr_topic_options topic = {0};
     struct pyr_replicas *copies = nullptr;
     struct pyr_producer *producer = nullptr;
     struct pyr_receipt receipt;
     struct pyr_error error = {0};
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     fixture_open(&fixture, 3);
-    pyr_topic_options_init(&topic);
     topic.replicas = 2;
     CHECK_INT(pyr_topic_create(fixture.client, "few", &topic, &error), PYR_OK);
     CHECK_INT(pyr_producer_open(fixture.client, "few", nullptr, &producer, &error), PYR_OK);
@@ -570,7 +481,7 @@ TEST(copies, move_to_requested_nodes)
     }
     CHECK_INT(pyr_leader_move(fixture.client, "few", 0, 0, &error), PYR_OK);
     CHECK_INT(pyr_leader_move(fixture.client, "few", 0, goes, &error), PYR_ERR_INVALID);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -580,7 +491,6 @@ TEST(producer, follows_a_topic_that_grows)
     enum { MORE = PARTITIONS + 2 };
     static struct fixture fixture;
     static struct reader reader;
-    struct pyr_cluster *cluster = nullptr;
     struct pyr_error error = {0};
     struct pyr_receipt receipt = {0};
     const struct pyr_record record = {.value = &fixture.appended, .value_bytes = sizeof(int)};
@@ -591,10 +501,7 @@ TEST(producer, follows_a_topic_that_grows)
         reader_poll(&reader, &fixture);
     }
 
-    CHECK_INT(pyr_cluster_read(fixture.client, "orders", &cluster, &error), PYR_OK);
-    struct pyr_topic_options options = cluster->topics[0].options;
-    pyr_cluster_free(cluster);
-    options.partitions = MORE;
+    const struct pyr_topic_options options = {.partitions = MORE};
     CHECK_INT(pyr_topic_alter(fixture.client, "orders", &options, &error), PYR_OK);
     check_leader(&fixture, "orders", MORE - 1);
 
@@ -612,7 +519,7 @@ TEST(producer, follows_a_topic_that_grows)
     while (reader.assigned < MORE) {
         reader_poll(&reader, &fixture);
     }
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -634,13 +541,13 @@ TEST(consumer, reports_deleted_records)
     CHECK_INT(pyr_topic_delete_before(fixture.client, "orders", 0, 11, &error), PYR_OK);
 
     CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, &error), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 1, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 1, -1, &error), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_DELETED);
     CHECK_INT(batch.offset_next, 11);
     CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
     CHECK_INT(batch.records[0].offset, 11);
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -649,8 +556,8 @@ TEST(consumer, reports_deleted_records)
 SLOW_TEST(consumer, prefetch_does_not_block_responses)
 {
     struct fixture fixture;
-    struct pyr_topic_options topic;
-    struct pyr_consumer_options options;
+    struct pyr_topic_options topic = {0};
+    struct pyr_consumer_options options = {0};
     struct pyr_consumer *consumer = nullptr;
     struct pyr_producer *producer = nullptr;
     struct pyr_batch batch;
@@ -658,7 +565,6 @@ SLOW_TEST(consumer, prefetch_does_not_block_responses)
     const struct pyr_record record = {.value = value, .value_bytes = LARGE_BYTES};
     CHECK(value != nullptr);
     fixture_open(&fixture, 1); /* With one node, all traffic uses one connection. */
-    pyr_topic_options_init(&topic);
     topic.partitions = LARGE_PARTITIONS;
     CHECK_INT(pyr_topic_create(fixture.client, "large", &topic, nullptr), PYR_OK);
     check_leader(&fixture, "large", LARGE_PARTITIONS - 1);
@@ -669,10 +575,9 @@ SLOW_TEST(consumer, prefetch_does_not_block_responses)
             PYR_OK);
     }
 
-    pyr_consumer_options_init(&options);
     options.fetch_bytes = LARGE_FETCH_BYTES;
     CHECK_INT(pyr_consumer_open(fixture.client, &options, &consumer, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, -1, nullptr), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS; count++) {
         CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     }
@@ -682,8 +587,8 @@ SLOW_TEST(consumer, prefetch_does_not_block_responses)
         CHECK_INT(pyr_producer_append(fixture.producer, number, &small, nullptr, nullptr), PYR_OK);
     }
 
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
     free(value);
 }
@@ -695,24 +600,25 @@ TEST(condition, failure_does_not_block_producer)
     struct fixture fixture;
     struct pyr_receipt receipt;
     const struct pyr_record records[3] = {{.key = "a", .key_bytes = 1}};
-    struct pyr_append append = {.records = records, .record_count = 3, .expected_end = 0};
+    struct pyr_append append = {.records = records, .record_count = 3, .has_expected_end = true};
     fixture_open(&fixture, 3);
-    CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_append_batch(fixture.producer, 0, &append, &receipt, nullptr), PYR_OK);
 
     for (int turn = 0; turn < 3; turn++) {
         append.expected_end = 0;
         CHECK_INT(pyr_producer_start(fixture.producer, 0, records, nullptr, nullptr, nullptr),
                   PYR_OK);
-        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, nullptr, nullptr),
+        CHECK_INT(pyr_producer_append_batch(fixture.producer, 0, &append, nullptr, nullptr),
                   PYR_ERR_CONDITION);
         CHECK_INT(pyr_producer_append(fixture.producer, 0, records, &receipt, nullptr), PYR_OK);
         append.expected_end = receipt.offset_end;
-        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, nullptr), PYR_OK);
+        CHECK_INT(pyr_producer_append_batch(fixture.producer, 0, &append, &receipt, nullptr),
+                  PYR_OK);
         CHECK_INT(receipt.offset_end - receipt.offset, 3);
     }
 
     /* The failures were already reported, so flush succeeds. */
-    CHECK_INT(pyr_producer_flush(fixture.producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(fixture.producer, -1, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -721,11 +627,10 @@ TEST(condition, old_token_is_refused)
 {
     struct fixture fixture;
     struct pyr_producer *writers[2];
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
     struct pyr_error error;
     const struct pyr_record record = {.key = "a", .key_bytes = 1};
     fixture_open(&fixture, 3);
-    pyr_producer_options_init(&options);
     for (int index = 0; index < 2; index++) {
         options.token = 7 + index;
         CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &writers[index], nullptr),
@@ -738,8 +643,8 @@ TEST(condition, old_token_is_refused)
     CHECK_INT(pyr_producer_fence(writers[0], 1, nullptr), PYR_ERR_FENCED);
     CHECK_INT(pyr_producer_append(writers[1], 1, &record, nullptr, nullptr), PYR_OK);
 
-    pyr_producer_close(writers[0]);
-    pyr_producer_close(writers[1]);
+    CHECK_INT(pyr_producer_close(writers[0], nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(writers[1], nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -761,7 +666,7 @@ static void append_with(struct fixture *fixture,
             pyr_producer_append(producer, PYR_PARTITION_ANY, &record, &receipts[index], nullptr),
             PYR_OK);
     }
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
 }
 
 static uint32_t last_partition(void *, const struct pyr_record *, uint32_t count)
@@ -773,12 +678,11 @@ static uint32_t last_partition(void *, const struct pyr_record *, uint32_t count
 TEST(producer, uses_selected_partitioner)
 {
     struct fixture fixture;
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
     struct pyr_receipt by_key[PARTITIONS];
     struct pyr_receipt in_turn[PARTITIONS];
     struct pyr_receipt own[PARTITIONS];
     fixture_open(&fixture, 1);
-    pyr_producer_options_init(&options);
 
     append_with(&fixture, &options, by_key, PARTITIONS);
     options.partitioner = PYR_PARTITIONER_ROUND_ROBIN;
@@ -799,15 +703,14 @@ TEST(producer, uses_selected_partitioner)
 TEST(producer, honors_acks_setting)
 {
     struct fixture fixture;
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
     struct pyr_receipt receipts[PYR_ACKS_NONE + 1][2];
     fixture_open(&fixture, 3);
-    pyr_producer_options_init(&options);
     options.partition_of = last_partition;
 
     for (int acks = PYR_ACKS_ALL; acks <= PYR_ACKS_NONE; acks++) {
         options.acks = (enum pyr_acks)acks;
-        options.is_idempotent = acks == PYR_ACKS_ALL;
+        options.disables_idempotence = acks != PYR_ACKS_ALL;
         append_with(&fixture, &options, receipts[acks], 2);
     }
 
@@ -816,19 +719,18 @@ TEST(producer, honors_acks_setting)
     CHECK_INT(receipts[PYR_ACKS_LEADER][1].replicas_durable, 0);
     CHECK_INT(receipts[PYR_ACKS_NONE][1].replicas_in_memory, 0);
     for (int level = PYR_LEVEL_LEADER; level <= PYR_LEVEL_QUORUM; level++) {
-        struct pyr_consumer_options wanted;
+        struct pyr_consumer_options wanted = {0};
         struct pyr_consumer *consumer = nullptr;
         struct pyr_batch batch = {0};
-        pyr_consumer_options_init(&wanted);
         wanted.level = (enum pyr_level)level;
         CHECK_INT(pyr_consumer_open(fixture.client, &wanted, &consumer, nullptr), PYR_OK);
-        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, nullptr),
+        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, -1, nullptr),
                   PYR_OK);
         for (size_t count = 0; count < 5; count += batch.record_count) {
             CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, nullptr), PYR_OK);
             CHECK(count > 0 || batch.records[0].offset == receipts[PYR_ACKS_ALL][1].offset);
         }
-        pyr_consumer_close(consumer);
+        CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
     }
     fixture_close(&fixture);
 }
@@ -856,14 +758,15 @@ TEST(consumer, is_end_covers_all_partitions)
     append(&fixture);
 
     CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, nullptr),
-              PYR_OK);
+    CHECK_INT(
+        pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, -1, nullptr),
+        PYR_OK);
     CHECK_INT(read_to_end(consumer), RECORDS);
     reader_open(&reader, &fixture);
     CHECK_INT(read_to_end(reader.consumer), RECORDS);
 
-    pyr_consumer_close(reader.consumer);
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -876,15 +779,15 @@ TEST(consumer, is_end_ignores_paused_partitions)
     fixture_open(&fixture, 1);
     append(&fixture);
     CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, -1, nullptr), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     CHECK(batch.is_partition_end && !batch.is_end);
 
     pyr_consumer_pause(consumer, "orders", 1 - (int32_t)batch.partition);
     CHECK_INT(read_to_end(consumer), 0);
 
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -900,12 +803,12 @@ TEST(group, commits_a_chosen_offset)
     struct pyr_consumer *consumer = reader.consumer;
     CHECK_INT(read_to_end(consumer), RECORDS);
 
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 30, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 7, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, -1, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", PARTITIONS, 0, nullptr),
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 30, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 7, -1, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, -1, -1, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", PARTITIONS, 0, -1, nullptr),
               PYR_ERR_CONDITION);
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
 
     struct pyr_group *group;
     CHECK_INT(pyr_group_read(fixture.client, "billing", &group, nullptr), PYR_OK);
@@ -919,15 +822,15 @@ TEST(group, commits_a_chosen_offset)
     fixture.is_manual = false;
     reader_open(&reader, &fixture);
     CHECK_INT(read_to_end(reader.consumer), RECORDS - 7);
-    CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, nullptr),
+    CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, -1, nullptr),
               PYR_ERR_INVALID);
-    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_consumer_close(reader.consumer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
-static bool keep_delivery_and_stop(void *ctx, const struct pyr_delivery *delivery)
+static bool keep_delivery_and_stop(void *ctx, const struct producer_delivery *delivery)
 {
-    struct pyr_delivery *by_partition = ctx;
+    struct producer_delivery *by_partition = ctx;
     by_partition[delivery->receipt.partition] = *delivery;
     return false;
 }
@@ -935,26 +838,25 @@ static bool keep_delivery_and_stop(void *ctx, const struct pyr_delivery *deliver
 TEST(producer_observer, gets_each_batch_and_can_stop_a_partition)
 {
     static const struct pyr_record records[3];
-    struct pyr_delivery seen[PARTITIONS] = {0};
-    struct pyr_producer_options options;
+    struct producer_delivery seen[PARTITIONS] = {0};
+    struct pyr_producer_options options = {0};
     struct pyr_producer *producer = nullptr;
     struct fixture fixture;
     fixture_open(&fixture, 1);
-    pyr_producer_options_init(&options);
     options.linger_ms = 60000;
     CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &producer, nullptr), PYR_OK);
-    pyr_producer_observe(producer, keep_delivery_and_stop, seen);
+    producer_observe(producer, keep_delivery_and_stop, seen);
 
     for (int32_t call = 0; call < 3; call++) {
-        CHECK_INT(pyr_producer_start_many(producer, call % 2, records, 3, nullptr), PYR_OK);
+        CHECK_INT(producer_start_many(producer, call % 2, records, 3, nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
     CHECK(seen[0].record_first == 1 && seen[0].record_last == 9 && seen[0].record_count == 6);
     CHECK(seen[1].record_first == 4 && seen[1].record_last == 6 && seen[1].receipt.offset_end == 3);
 
-    CHECK_INT(pyr_producer_append(producer, 0, records, nullptr, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_producer_append(producer, 0, records, nullptr, nullptr), PYR_ERR_CANCELED);
     CHECK_INT(pyr_producer_append(producer, 2, records, nullptr, nullptr), PYR_OK);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -984,12 +886,12 @@ TEST(consumer_headers, returns_more_than_a_native_producer_can_write)
     CHECK_INT(client_produce(producer, &written, nullptr, nullptr), PYR_OK);
 
     CHECK_INT(pyr_consumer_open(fixture.client, nullptr, &consumer, nullptr), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, -1, nullptr), PYR_OK);
     do {
         CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_OK);
     } while (batch.record_count == 0);
     CHECK(batch.records[0].header_count == COUNT_OF(headers));
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
     client_producer_close(producer);
     client_topic_close(client, topic);
     fixture_close(&fixture);

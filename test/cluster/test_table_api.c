@@ -762,12 +762,12 @@ static void check_local_transactions(const struct fixture *users)
 static void check_served_compaction(const struct fixture *users)
 {
     struct fixture *fixture = &(struct fixture){.client = users->client};
-    struct pyr_topic_options topic;
+    const struct pyr_config configs[] = {{.name = "segment.bytes", .value = "4096"},
+                                         {.name = "delete.retention.ms", .value = "1"}};
+    const struct pyr_topic_options topic = {.is_table = true,
+                                            .configs = configs,
+                                            .config_count = COUNT_OF(configs)};
     int events = 2;
-    pyr_topic_options_init(&topic);
-    topic.table.is_enabled = true;
-    topic.segment_bytes = SEGMENT_BYTES_MIN;
-    topic.compaction.delete_retention_ms = 1;
     OK(pyr_topic_create(fixture->client, "small", &topic, &fixture->error));
     OK(pyr_kv_connect(fixture->client, "small", nullptr, &fixture->kv, &fixture->error));
     check_compaction(fixture);
@@ -871,16 +871,6 @@ static void check_oversized_write(struct fixture *fixture)
     CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, nullptr, nullptr), PYR_ERR_TOO_LARGE);
 }
 
-/* A copy of a topic's options does not point into the result that it came from. */
-static void check_copied_options(struct fixture *fixture)
-{
-    struct pyr_cluster *cluster = nullptr;
-    OK(pyr_cluster_read(fixture->client, "users", &cluster, &fixture->error));
-    const struct pyr_topic_options copy = cluster->topics[0].options;
-    pyr_cluster_free(cluster);
-    CHECK_TEXT(copy.table.indexes, "rank:number");
-}
-
 /* Nodes learn of a deletion one by one, and until the last has, it may still serve the table. */
 static void wait_for_replicas_deleted(const char *dir)
 {
@@ -926,11 +916,11 @@ TEST(table_api, works_on_a_served_table)
                                                 .assignment_count = 3,
                                                 .failed = failed};
     struct fixture *fixture = &(struct fixture){0};
-    struct pyr_topic_options topic;
-    pyr_topic_options_init(&topic);
-    topic.partitions = PARTITIONS;
-    topic.table.is_enabled = true;
-    (void)snprintf(topic.table.indexes, sizeof topic.table.indexes, "rank:number");
+    const struct pyr_config index = {.name = "pyralog.table.indexes", .value = "rank:number"};
+    const struct pyr_topic_options topic = {.partitions = PARTITIONS,
+                                            .is_table = true,
+                                            .configs = &index,
+                                            .config_count = 1};
     OK(dev_cluster_start(&options, &fixture->cluster, &fixture->error));
     OK(pyr_client_open(dev_cluster_client_address(fixture->cluster, 0), nullptr, &fixture->client,
                        &fixture->error));
@@ -945,11 +935,10 @@ TEST(table_api, works_on_a_served_table)
     check_oversized_write(fixture);
     check_delete_range(fixture);
     check_served_compaction(fixture);
-    check_copied_options(fixture);
     fill_rows(fixture, (struct pyr_kv_key[ROWS]){{0}});
     check_deleted_table(fixture, options.dir);
     pyr_kv_reader_close(fixture->reader);
     CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
-    pyr_client_close(fixture->client);
+    CHECK_INT(pyr_client_close(fixture->client, nullptr), PYR_OK);
     CHECK(dev_cluster_stop(fixture->cluster));
 }

@@ -16,41 +16,23 @@
 
 constexpr size_t CONFIGS_MAX = 32;
 
-/* Read, modify and write the options, as the header tells applications to. */
-static enum pyr_err change_factor(struct pyr_client *client,
-                                  const char *topic,
-                                  uint32_t replicas,
-                                  struct pyr_error *reterr)
-{
-    struct pyr_cluster *cluster = nullptr;
-
-    TRY(pyr_cluster_read(client, topic, &cluster, reterr));
-    struct pyr_topic_options options = cluster->topics[0].options;
-    options.replicas = replicas;
-    enum pyr_err err = pyr_topic_alter(client, topic, &options, reterr);
-    pyr_cluster_free(cluster);
-    return err;
-}
-
 static enum pyr_err run(struct pyr_client *client, char **words, struct pyr_error *reterr)
 {
     const char *topic = words[1];
-    struct pyr_topic_options options;
+    struct pyr_topic_options options = {0};
     struct pyr_config configs[CONFIGS_MAX];
     size_t count = 0;
 
-    pyr_topic_options_init(&options);
     options.replicas = (uint32_t)strtoul(words[2], nullptr, 10);
     for (char **pair = words + 3; *pair && count < CONFIGS_MAX; pair += 2) {
-        configs[count++] = (struct pyr_config){pair[0], pair[1]};
+        configs[count++] = (struct pyr_config){.name = pair[0], .value = pair[1]};
     }
+    options.configs = configs;
+    options.config_count = count;
     if (strcmp(words[0], "create") == 0) {
-        return pyr_topic_create_with(client, topic, &options, configs, count, reterr);
+        return pyr_topic_create(client, topic, &options, reterr);
     }
-    if (options.replicas > 0) {
-        TRY(change_factor(client, topic, options.replicas, reterr));
-    }
-    return count > 0 ? pyr_topic_configure(client, topic, configs, count, reterr) : PYR_OK;
+    return pyr_topic_alter(client, topic, &options, reterr);
 }
 
 int main(int argc, char **argv)
@@ -64,6 +46,9 @@ int main(int argc, char **argv)
     if (!has_succeeded) {
         (void)fprintf(stderr, "%s\n", error.message);
     }
-    pyr_client_close(client);
+    if (pyr_client_close(client, &error) != PYR_OK) {
+        (void)fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return has_succeeded ? 0 : 1;
 }

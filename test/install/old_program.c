@@ -112,52 +112,39 @@ static void use_store(const char *path)
     CHECK(pyr_store_close(store, NULL) == PYR_OK);
 }
 
-static bool observe(void *ctx, const struct pyr_delivery *delivery)
-{
-    *(struct pyr_delivery *)ctx = *delivery;
-    return true;
-}
-
 static void use_producer(struct pyr_client *client)
 {
     const struct pyr_record record = {.value = "hello", .value_bytes = 5};
+    const struct pyr_append append = {.records = &record, .record_count = 1};
+    const struct pyr_config config = {.name = "retention.ms", .value = "3600000"};
+    const struct pyr_topic_options topic_options = {.configs = &config, .config_count = 1};
     struct pyr_producer *producer = NULL;
-    GUARDED(pyr_producer_options, producer_options);
-    GUARDED(pyr_delivery, delivery);
+    const struct pyr_producer_options producer_options = {.linger_ms = PYR_OFF};
     GUARDED(pyr_producer_stats, producer_stat);
 
-    pyr_producer_options_init(&producer_options.value);
-    REPORT(producer_options);
-    CHECK(pyr_producer_open(client, "orders", &producer_options.value, &producer, NULL) == PYR_OK);
-    pyr_producer_observe(producer, observe, &delivery.value);
-    CHECK(pyr_producer_append(producer, 0, &record, NULL, NULL) == PYR_OK);
+    CHECK(pyr_topic_create(client, "orders", &topic_options, NULL) == PYR_ERR_EXISTS);
+    CHECK(pyr_producer_open(client, "orders", &producer_options, &producer, NULL) == PYR_OK);
+    CHECK(pyr_producer_append_batch(producer, 0, &append, NULL, NULL) == PYR_OK);
     pyr_producer_stat(producer, &producer_stat.value);
     CHECK(producer_stat.value.records_started == 1);
     REPORT(producer_stat);
-    pyr_producer_close(producer);
-    CHECK(delivery.value.record_count == 1);
-    REPORT(delivery);
+    CHECK(pyr_producer_close(producer, NULL) == PYR_OK);
 }
 
 static void use_consumer(struct pyr_client *client)
 {
     const char *const topics[] = {"orders"};
     struct pyr_consumer *consumer = NULL;
-    GUARDED(pyr_consumer_options, consumer_options);
-    GUARDED(pyr_group_options, group_options);
+    const struct pyr_consumer_options consumer_options = {.records_max = 1};
+    const struct pyr_group_options group_options = {.topics = topics,
+                                                    .topic_count = 1,
+                                                    .commit_ms = PYR_OFF};
     GUARDED(pyr_batch, batch);
     GUARDED(pyr_progress, progress);
     GUARDED(pyr_consumer_stats, consumer_stat);
 
-    pyr_consumer_options_init(&consumer_options.value);
-    REPORT(consumer_options);
-    pyr_group_options_init(&group_options.value);
-    group_options.value.topics = topics;
-    group_options.value.topic_count = 1;
-    group_options.value.commit_ms = 0;
-    REPORT(group_options);
-    CHECK(pyr_consumer_open(client, &consumer_options.value, &consumer, NULL) == PYR_OK);
-    CHECK(pyr_consumer_join(consumer, "billing", &group_options.value, NULL) == PYR_OK);
+    CHECK(pyr_consumer_open(client, &consumer_options, &consumer, NULL) == PYR_OK);
+    CHECK(pyr_consumer_join(consumer, "billing", &group_options, NULL) == PYR_OK);
     do {
         CHECK(pyr_consumer_poll(consumer, -1, &batch.value, NULL) == PYR_OK);
     } while (batch.value.record_count == 0);
@@ -168,26 +155,24 @@ static void use_consumer(struct pyr_client *client)
     pyr_consumer_stat(consumer, &consumer_stat.value);
     CHECK(consumer_stat.value.records > 0);
     REPORT(consumer_stat);
-    pyr_consumer_close(consumer);
+    CHECK(pyr_consumer_close(consumer, NULL) == PYR_OK);
 }
 
 int main(int argc, char **argv)
 {
     struct pyr_client *client = NULL;
-    GUARDED(pyr_client_options, client_options);
+    const struct pyr_client_options client_options = {.name = "old"};
     GUARDED(pyr_client_stats, client_stat);
 
     CHECK(setvbuf(stdout, NULL, _IOLBF, 0) == 0);
     CHECK(argc == 3);
     use_store(argv[1]);
-    pyr_client_options_init(&client_options.value);
-    REPORT(client_options);
-    CHECK(pyr_client_open(argv[2], &client_options.value, &client, NULL) == PYR_OK);
+    CHECK(pyr_client_open(argv[2], &client_options, &client, NULL) == PYR_OK);
     use_producer(client);
     use_consumer(client);
     pyr_client_stat(client, &client_stat.value);
     CHECK(client_stat.value.requests_sent > 0);
     REPORT(client_stat);
-    pyr_client_close(client);
+    CHECK(pyr_client_close(client, NULL) == PYR_OK);
     return 0;
 }

@@ -16,6 +16,7 @@ import harness
 EXAMPLES = BUILD / "examples"
 LIBRARY = BUILD / "src" / "lib"
 ADDRESS = "127.0.0.1:9192"  # The address used in the documentation and the headers.
+CLOSED = "    if (pyr_client_close(client, NULL) != PYR_OK) {\n        return 1;\n    }\n"
 OPENED = f"""    struct pyr_error error;
     struct pyr_client *client = NULL;
     if (pyr_client_open("{ADDRESS}", NULL, &client, &error) != PYR_OK) {{
@@ -26,8 +27,9 @@ OPENED = f"""    struct pyr_error error;
 PRINTED = ["hello, with 2 copies\n", "", "PYR_OK\n", "PYR_OK\nPYR_ERR_CONDITION\n", "greetings-0 lags by 0\n"]
 # Text that the example of each header section must print.
 SECTIONS = {
-    "Client": "3 nodes, ",
-    "Topics": "deleted\n",
+    "Client": "",
+    "Topics": "",
+    "Administration": "3 nodes, ",
     "Replicas": "node 2 lags by ",
     "Producer": "2 copies on stable storage\n",
     "Consumer": ": begin\n",
@@ -57,7 +59,7 @@ class Client(Case):
         if "int main" not in text:
             text = (
                 "#include <poll.h>\n#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n"
-                + (text if "pyr_client_open" in text else OPENED + text + "    pyr_client_close(client);\n")
+                + (text if "pyr_client_open" in text else OPENED + text + CLOSED)
                 + "    return 0;\n}\n"
             )
         source = self.directory / "piece.c"
@@ -158,6 +160,19 @@ class Client(Case):
         )
         urllib.request.urlopen(request, timeout=SECONDS_MAX).close()
 
+    def test_counter_exits_at_once(self):
+        """client: SIGTERM ends a write to a table while the cluster is frozen"""
+        with harness.Cluster(1, with_proxy=False) as cluster:
+            cluster.start()
+            arguments = [EXAMPLES / "example_counter", str(cluster.nodes[1].client), "1000000000"]
+            with subprocess.Popen(arguments, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
+                self.assertEqual(program.stdout.readline(), "1\n")
+                cluster.pause(1)
+                program.terminate()
+                message = program.communicate(timeout=SECONDS_MAX)[1]
+                cluster.resume(1)
+        self.assertIn("canceled", message)
+
     def test_counter_through_failover(self):
         """client: concurrent increments each get their own number, although the leader is killed"""
         self.assertEqual(self.example("counter"), "1\n")
@@ -173,8 +188,8 @@ class Client(Case):
     def test_lock_fences_a_slow_holder(self):
         """client: a lock expires, and its former holder can then no longer write"""
         slow = self.start("lock", "1500")
-        self.assertEqual(slow.stdout.readline(), "locked with token 0\n")
-        self.assertRegex(self.example("lock", "3600000", input="second\n"), r"\Alocked with token [1-9]\d*\n\Z")
+        self.assertEqual(slow.stdout.readline(), "locked with token 1\n")
+        self.assertRegex(self.example("lock", "3600000", input="second\n"), r"\Alocked with token (?!1\n)\d+\n\Z")
         self.assertIn("higher fencing token", slow.communicate("late\n")[0])
         self.example("lock", input="third\n")  # The second holder has released the lock.
         self.assertEqual(self.example("consume", "report", "2"), "second\nthird\n")

@@ -18,6 +18,7 @@ GROWABLE = re.findall(r"^struct pyr_(\w+) \{\n(?:    .*\n)*?    uint64_t reserve
 UNSTABLE = {"arrow_options", "profile_options", "sql_options"}
 # The library never writes to these structs in the program's memory: the library allocates the first, and the program fills the others.
 NOT_FILLED = {"kv_names", "repair_options", "kv_range", "kv_read_options", "kv_change", "kv_options", "log_options", "store_options"}
+NOT_FILLED |= {"append", "config", "client_options", "consumer_options", "group_options", "producer_options", "topic_options"}
 # The modules that implement the stable API.
 MODULES = ("embed", "client")
 # The start of an initializer or a compound literal of a struct that the library fills.

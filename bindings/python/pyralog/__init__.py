@@ -5,6 +5,7 @@ from ._arrow import ArrowSource
 from ._client import Client, Consumer, Producer, Setting
 from ._index import Index
 from ._log import Log, Reader
+from ._options import OFF
 from ._records import END, FIRST, Receipt, Record
 from ._store import Store, list_tables, read_table
 from ._table import Entry, Scan, Table, Transaction
@@ -42,6 +43,7 @@ from .errors import (
 __all__ = [
     "END",
     "FIRST",
+    "OFF",
     "ArrowSource",
     "Client",
     "Consumer",

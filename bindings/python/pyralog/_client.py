@@ -26,14 +26,14 @@ class Producer(Resource):
             lib.pyr_producer_open,
             encode_name(topic),
             make_options("pyr_producer_options", options, keep),
-            flush=lib.pyr_producer_flush,
+            flush=lambda producer, error: lib.pyr_producer_flush(producer, -1, error),
             keep=keep,
         )
 
     def append(
         self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
     ) -> Receipt:
-        """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
+        """Append one record and wait for its acknowledgement. After OutcomeUnknownError, it may have been appended."""
         return self.append_batch([Record(encode(value), encode(key), headers, timestamp_ms)], partition=partition)
 
     def append_batch(self, records: Iterable[Record | Data], *, partition: int | None = None, expected_end: int | None = None) -> Receipt:
@@ -45,11 +45,11 @@ class Producer(Resource):
             {
                 "records": array,
                 "record_count": len(array),
-                "partition": lib.PYR_PARTITION_ANY if partition is None else partition,
-                "expected_end": lib.PYR_END_ANY if expected_end is None else expected_end,
+                "has_expected_end": expected_end is not None,
+                "expected_end": expected_end or 0,
             },
         )
-        self._handle.call(lib.pyr_producer_append_if, request, receipt)
+        self._handle.call(lib.pyr_producer_append_batch, lib.PYR_PARTITION_ANY if partition is None else partition, request, receipt)
         return receipt_from_c(receipt)
 
     def send(
@@ -62,7 +62,7 @@ class Producer(Resource):
 
     def flush(self) -> None:
         """Wait for all records that were sent, and raise the first error since the last flush."""
-        self._handle.call(lib.pyr_producer_flush)
+        self._handle.call(lib.pyr_producer_flush, -1)
 
 
 class Consumer(Resource):
@@ -79,19 +79,23 @@ class Consumer(Resource):
 
     def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
         """Read one partition, or all, from `offset`. For a partition that is already assigned, this is a seek."""
-        self._handle.call(lib.pyr_consumer_assign, encode_name(topic), lib.PYR_PARTITION_ALL if partition is None else partition, offset)
+        self._assign(topic, partition, offset, -1)
+
+    def _assign(self, topic: str, partition: int | None, offset: int, timeout_ms: int, allow: int = 0) -> bool:
+        number = lib.PYR_PARTITION_ALL if partition is None else partition
+        return self._handle.call(lib.pyr_consumer_assign, encode_name(topic), number, offset, timeout_ms, allow=allow)
 
     def subscribe(self, *topics: str, group: str, **options: Option) -> None:
-        """Join `group`, whose members share the topics. `options` are the fields of struct pyr_group_options."""
-        self._join(lib.pyr_consumer_join, topics, group, options)
+        """Start to join `group`, whose members share the topics. A poll reports a missing topic.
 
-    def _join(self, function: Any, topics: Iterable[str], group: str, options: Mapping[str, Option]) -> None:
+        `options` are the fields of struct pyr_group_options. commit_ms=pyralog.OFF turns off automatic commits.
+        """
         keep: list[object] = []
         c_options = make_options("pyr_group_options", options, keep)
         names = [ffi.new("char[]", encode_name(topic)) for topic in topics]
         array = ffi.new("char *[]", names)
         c_options.topics, c_options.topic_count = array, len(array)
-        self._handle.call(function, encode_name(group), c_options)
+        self._handle.call(lib.pyr_consumer_join, encode_name(group), c_options)
 
     def poll(self, timeout: float | None = None) -> Record | None:
         """Return the next record, or None after `timeout` seconds. Raises GapError once for missing records."""
@@ -104,7 +108,7 @@ class Consumer(Resource):
 
     def commit(self) -> None:
         """Commit the group's offsets for all records that were returned so far."""
-        self._handle.call(lib.pyr_consumer_commit)
+        self._handle.call(lib.pyr_consumer_commit, -1)
 
     @staticmethod
     def _poll(consumer: Any, timeout_ms: int) -> Record | None:
@@ -127,15 +131,17 @@ class Setting:
     has_effect: bool
 
 
-def _configs_to_c(configs: Mapping[str, object], keep: list[object]) -> Any:
-    rows = ffi.new("struct pyr_config[]", len(configs))
+def _topic_options(configs: Mapping[str, object], options: Mapping[str, Option], keep: list[object]) -> Any:
+    c_options, rows = make_options("pyr_topic_options", options, keep), ffi.new("struct pyr_config[]", len(configs))
+    c_options.configs, c_options.config_count = rows, len(rows)
+    keep.append(rows)
     for row, (name, value) in zip(rows, configs.items()):
         texts = [ffi.NULL if text is None else ffi.new("char[]", encode_name(str(text))) for text in (name, value)]
         keep.append(texts)
         row.name, row.value = texts
         if lib.pyr_config_is_ignored(encode_name(name)) and value is not None:
             warnings.warn(f"the topic setting {name} has no effect in Pyralog", stacklevel=3)
-    return rows
+    return c_options
 
 
 class Client(Resource):
@@ -157,38 +163,37 @@ class Client(Resource):
             keep=keep,
         )
 
+    def cancel(self) -> None:
+        """End all current and later waits for the cluster, so that the program can exit at once. This cannot be undone.
+
+        The calls raise CanceledError, or OutcomeUnknownError if they have sent a change.
+        """
+        self._handle.run(lib.pyr_client_cancel)
+
     def create_topic(self, name: str, *, exist_ok: bool = False, configs: Mapping[str, object] | None = None, **options: Option) -> None:
-        """Create a topic with the settings `configs`. `options` are the fields of struct pyr_topic_options."""
+        """Create a topic with the settings `configs`, such as {"retention.ms": 60000}. The `options` are `partitions` and `replicas`."""
         keep: list[object] = []
-        rows = _configs_to_c(configs or {}, keep)
-        self._handle.call(
-            lib.pyr_topic_create_with,
-            encode_name(name),
-            make_options("pyr_topic_options", options, keep),
-            rows,
-            len(rows),
-            allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK,
-        )
+        c_options = _topic_options(configs or {}, options, keep)
+        self._handle.call(lib.pyr_topic_create, encode_name(name), c_options, allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK)
 
     def create_table(
         self,
         name: str,
         *,
         exist_ok: bool = False,
-        table: Mapping[str, Option] | None = None,
         indexes: Iterable[Index] = (),
         configs: Mapping[str, object] | None = None,
         **options: Option,
     ) -> None:
-        """Create a served table, like create_topic. `table` has the fields of struct pyr_table_options."""
+        """Create a served table, like create_topic."""
         if setting := ",".join(map(index_to_setting, indexes)):
-            table = dict(indexes=setting, **(table or {}))
-        self.create_topic(name, exist_ok=exist_ok, configs=configs, table={**(table or {}), "is_enabled": True}, **options)
+            configs = dict(**{"pyralog.table.indexes": setting}, **(configs or {}))
+        self.create_topic(name, exist_ok=exist_ok, configs=configs, is_table=True, **options)
 
     def configure_topic(self, name: str, configs: Mapping[str, object]) -> None:
         """Change settings of a topic, such as {"retention.ms": 60000}. None resets a setting to its default."""
         keep: list[object] = []
-        self._handle.call(lib.pyr_topic_configure, encode_name(name), _configs_to_c(configs, keep), len(configs))
+        self._handle.call(lib.pyr_topic_alter, encode_name(name), _topic_options(configs, {}, keep))
 
     def topic_settings(self, name: str) -> dict[str, Setting]:
         """Return all settings of a topic, by name."""
@@ -248,7 +253,7 @@ class Client(Resource):
         cluster = ffi.new("struct pyr_cluster **")
         self._handle.call(lib.pyr_cluster_read, encode_name(topic), cluster)
         try:
-            return int(cluster[0].topics[0].options.partitions)
+            return int(cluster[0].topics[0].partition_count)
         finally:
             lib.pyr_cluster_free(cluster[0])
 

@@ -69,7 +69,7 @@ def index_from_c(index: Any) -> Index:
 
 
 def index_to_setting(index: Index) -> str:
-    """Return `index` in the syntax of pyr_table_options.indexes."""
+    """Return `index` in the syntax of the topic setting pyralog.table.indexes."""
     if set(index.name + index.field) & set(",:"):
         raise InvalidError(f"index {index.name!r}: in a served table, names and fields must not contain ',' or ':'")
     return f"{index.name}:{index.kind}:" + (index.field or f"{index.offset}:{index.length}")

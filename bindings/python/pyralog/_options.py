@@ -3,12 +3,15 @@
 
 import os
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from ._native import ffi, lib
 from .errors import InvalidError
 
 type Option = int | float | str | os.PathLike[str] | Mapping[str, Option]
+
+OFF: Final[int] = lib.PYR_OFF
+"""Turns off an option such as commit_ms or linger_ms, for which 0 selects the default."""
 
 
 def encode_name(name: str | os.PathLike[str]) -> bytes:

@@ -18,7 +18,7 @@ from ._handle import Handle, Resource, error_from_c
 from ._native import ffi, lib
 from ._options import Option
 from ._records import END, FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, records_to_c
-from .errors import ClosedError, Error
+from .errors import CanceledError, ClosedError, Error
 
 __all__ = ["Consumer", "Producer", "Watch"]
 
@@ -125,7 +125,7 @@ class Producer(_AsyncResource):
     """
 
     def __init__(self, client: _client.Client, topic: str, **options: Option) -> None:
-        super().__init__(client.producer(topic, **options, is_polled=1))
+        super().__init__(client.producer(topic, **options, is_polled=True))
         self._descriptor = _Descriptor(self._handle, lib.pyr_producer_descriptor)
         # Is held while a call waits for space or for a flush, so that the calls take effect in order.
         self._lock = asyncio.Lock()
@@ -136,7 +136,7 @@ class Producer(_AsyncResource):
     async def append(
         self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
     ) -> Receipt:
-        """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
+        """Append one record and wait for its acknowledgement. After OutcomeUnknownError, it may have been appended."""
         record, number = Record(encode(value), encode(key), headers, timestamp_ms), next(_delivery_numbers)
         future: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
         _deliveries[number] = future
@@ -154,11 +154,8 @@ class Producer(_AsyncResource):
 
     async def flush(self) -> None:
         """Wait for all records that were sent, and raise the first error since the last flush."""
-        left, details = ffi.new("uint64_t *"), ffi.new("struct pyr_error *")
         async with self._lock:
-            while (code := self._handle.run(lib.pyr_producer_flush_within, 0, left, details)) != lib.PYR_OK:
-                if left[0] == 0:
-                    raise error_from_c(code, details)
+            while not self._handle.call(lib.pyr_producer_flush, 0, allow=lib.PYR_ERR_TIMEOUT):
                 await self._next_poll()
 
     async def aclose(self) -> None:
@@ -210,8 +207,8 @@ class Producer(_AsyncResource):
                 error = raised
             if self._polled:
                 _settle(self._polled, error)
-            if isinstance(error, ClosedError):
-                return  # Closing has reported the result of every record.
+            if isinstance(error, (ClosedError, CanceledError)):
+                return  # The producer has reported the result of every record.
 
 
 class Consumer(_AsyncResource):
@@ -224,24 +221,21 @@ class Consumer(_AsyncResource):
         self._consumer = client.consumer(**options)
         super().__init__(self._consumer)
         self._descriptor = _Descriptor(self._handle, lib.pyr_consumer_descriptor)
-        self._commit_descriptor = _Descriptor(self._handle, lib.pyr_consumer_commit_descriptor)
-        self._commit_lock = asyncio.Lock()
-        self._assignment: asyncio.Future[None] | None = None  # The thread of an assign() that may still run.
+        self._wait_descriptor = _Descriptor(self._handle, lib.pyr_consumer_wait_descriptor)
+        self._wait_lock = asyncio.Lock()
         self._is_closing = False
 
     async def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
-        """Read one partition, or all, from `offset`. No other task may use the consumer meanwhile."""
-        await self._finish_assignment()
-        self._assignment = asyncio.ensure_future(asyncio.to_thread(self._consumer.assign, topic, partition, offset))
-        await asyncio.shield(self._assignment)
+        """Read one partition, or all, from `offset`. If this is canceled, a later poll finishes the assignment."""
+        if not self._consumer._assign(topic, partition, offset, 0, allow=lib.PYR_ERR_TIMEOUT):
+            await self._wait()
 
     def subscribe(self, *topics: str, group: str, **options: Option) -> None:
         """Start to join `group`. `options` are the fields of struct pyr_group_options. A poll reports a missing topic."""
-        self._consumer._join(lib.pyr_consumer_join_start, topics, group, options)
+        self._consumer.subscribe(*topics, group=group, **options)
 
     async def poll(self) -> Record:
         """Wait for the next record. Raises GapError once for missing records. After any error, the next poll tries again."""
-        await self._finish_assignment()
         return await self._descriptor.retry(self._try_poll)
 
     def __aiter__(self) -> Self:
@@ -252,24 +246,21 @@ class Consumer(_AsyncResource):
 
     async def commit(self) -> None:
         """Commit the group's offsets for all records that were returned so far."""
-        self._handle.call(lib.pyr_consumer_commit_start)
-        async with self._commit_lock:
-            await self._commit_descriptor.finish(lib.pyr_consumer_commit_wait)
+        if not self._handle.call(lib.pyr_consumer_commit, 0, allow=lib.PYR_ERR_TIMEOUT):
+            await self._wait()
 
     async def aclose(self) -> None:
         """Leave the group and close. If this is canceled, the group notices only when the session expires."""
         self._is_closing = True
         try:
-            await self._finish_assignment()
             with suppress(ClosedError):
-                await self._descriptor.finish(lib.pyr_consumer_leave_within)
+                await self._descriptor.finish(lib.pyr_consumer_leave)
         finally:
             self._handle.close(wait=False)
 
-    async def _finish_assignment(self) -> None:
-        """Wait for the thread of an assign() that was canceled."""
-        if self._assignment and not self._assignment.done():
-            await asyncio.wait([self._assignment])
+    async def _wait(self) -> None:
+        async with self._wait_lock:
+            await self._wait_descriptor.finish(lib.pyr_consumer_wait)
 
     def _try_poll(self) -> Record | None:
         if self._is_closing:

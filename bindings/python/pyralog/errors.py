@@ -21,7 +21,7 @@ class CorruptError(Error):
 
 
 class InputOutputError(Error):
-    """The operating system reported an error, or no node is reachable."""
+    """The operating system reported an error."""
 
     code = "PYR_ERR_IO"
 
@@ -93,7 +93,7 @@ class ClosedError(Error):
 
 
 class TimedOutError(Error, TimeoutError):
-    """The operation timed out. A write may or may not have been applied."""
+    """The time ran out, and the call has changed nothing."""
 
     code = "PYR_ERR_TIMEOUT"
 

@@ -53,7 +53,7 @@ async def test_missing_topic_is_raised(client, name):
 async def test_canceled_polls_lose_nothing_and_a_commit_runs_beside_a_poll(client, name):
     client.create_topic(name, partitions=1)
     async with aio.Producer(client, name) as producer, aio.Consumer(client) as consumer:
-        consumer.subscribe(name, group=name, commit_ms=0)
+        consumer.subscribe(name, group=name, commit_ms=pyralog.OFF)
         writer = asyncio.gather(*(producer.append(str(number)) for number in range(300)))
         offsets = []
         while len(offsets) < 300:
@@ -77,7 +77,7 @@ async def test_commit_leaves_out_what_is_polled_while_it_runs(client, name):
     client.create_topic(name, partitions=1)
     client.producer(name).append_batch(["processed", "in progress"])
     async with aio.Consumer(client) as consumer:
-        consumer.subscribe(name, group=name, commit_ms=0)
+        consumer.subscribe(name, group=name, commit_ms=pyralog.OFF)
         await consumer.poll()
         commit = asyncio.create_task(consumer.commit())
         await asyncio.sleep(0)
@@ -137,6 +137,7 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             loner = aio.Consumer(client)
             for wait in (
                 functools.partial(loner.assign, name),
+                functools.partial(loner.assign, f"no-{name}"),
                 loner.aclose,
                 consumer.commit,
                 consumer.poll,
@@ -147,5 +148,6 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
                 with pytest.raises(TimeoutError):
                     await asyncio.wait_for(wait(), 0.05)
             assert producer.closed and consumer.closed
-            with pytest.raises(pyralog.TimedOutError):
+            with pytest.raises(pyralog.OutcomeUnknownError):
                 await unanswered
+            assert not [thread for thread in threading.enumerate() if thread.name.startswith("asyncio")]  # asyncio.run would wait for it.

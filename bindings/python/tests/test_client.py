@@ -90,7 +90,7 @@ def test_topic_errors(client, name):
 
 
 def test_closing_the_client_reports_a_failed_send(client, name):
-    client.create_topic(name, cleanup_policy="compact")
+    client.create_topic(name, configs={"cleanup.policy": "compact"})
     producer = client.producer(name)
     producer.send("a compacted topic refuses a record without a key")
     with pytest.raises(pyralog.InvalidError):
@@ -103,7 +103,7 @@ def test_commit_covers_only_the_returned_records(client, name):
     client.producer(name).append_batch("abc")
     for expected in (b"a", b"b"):
         with client.consumer() as consumer:
-            consumer.subscribe(name, group=name, commit_ms=0)
+            consumer.subscribe(name, group=name, commit_ms=pyralog.OFF)
             assert consumer.poll(SECONDS_MAX).value == expected
             consumer.commit()
             assert consumer.poll(SECONDS_MAX)  # This one is not committed, so the next member gets it again.

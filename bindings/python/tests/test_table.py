@@ -96,7 +96,7 @@ def test_abandoned_scans_release_their_readers(store):
 
 
 def test_index_of_a_served_table(client, name):
-    client.create_table(name, partitions=2, table={"indexes": "city:text"})
+    client.create_table(name, partitions=2, configs={"pyralog.table.indexes": "city:text"})
     table = client.table(name, level="quorum")
     table.update(ada='{"city":"London"}', kurt='{"city":"Brno"}')
     assert keys(table.scan("Lon", index="city")) == [b"ada"]

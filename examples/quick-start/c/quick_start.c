@@ -13,10 +13,7 @@ int main(void)
     struct pyr_receipt receipt;
     struct pyr_batch batch = {0};
     const char *topics[] = {"orders"};
-    struct pyr_group_options group;
-    pyr_group_options_init(&group);
-    group.topics = topics;
-    group.topic_count = 1;
+    struct pyr_group_options group = {.topics = topics, .topic_count = 1};
 
     bool is_ok =
         pyr_client_open("127.0.0.1:9192", NULL, &client, &error) == PYR_OK &&
@@ -34,12 +31,15 @@ int main(void)
         record = batch.records[index];
         printf("consumed %.*s\n", (int)record.value_bytes, (const char *)record.value);
     }
-    is_ok = is_ok && pyr_consumer_commit(consumer, &error) == PYR_OK;
+    is_ok = is_ok && pyr_consumer_commit(consumer, -1, &error) == PYR_OK;
     if (!is_ok) {
         fprintf(stderr, "%s\n", error.message);
     }
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
-    pyr_client_close(client);
+    if (pyr_consumer_close(consumer, &error) != PYR_OK ||
+        pyr_producer_close(producer, &error) != PYR_OK ||
+        pyr_client_close(client, &error) != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+        return 1;
+    }
     return is_ok ? 0 : 1;
 }

@@ -88,8 +88,8 @@ static enum pyr_err restore_batches(struct restore *restore,
 
         /* A full disk may be temporary, because the uploads of a tiered topic free space. */
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
-                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
-                         err == PYR_ERR_DISK_FULL;
+                         err == PYR_ERR_OUTCOME_UNKNOWN || err == PYR_ERR_BUSY ||
+                         err == PYR_ERR_NOT_LEADER || err == PYR_ERR_DISK_FULL;
         if (!may_retry || io_now_mono_ns(backup->io) >= MAX(deadline_ns, after.deadline_ns)) {
             return err;
         }

@@ -149,7 +149,7 @@ static void compare_password(const struct applier *applier, const struct declare
     enum pyr_err err = client_access_list(
         client->client, (struct wire_access_list){.only_caller = true}, &call, &error);
     client_call_release(client->client, &call);
-    pyr_client_close(client);
+    api_client_close(client);
     if (err == PYR_ERR_UNAUTHENTICATED) {
         err_fill(&error, PYR_ERR_EXISTS,
                  "%s: the user '%s' exists with another password, and is left as it is; "

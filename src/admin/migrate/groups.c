@@ -242,7 +242,8 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
         migrate_progress(migration);
         err = copy_group(migration, groups[index], reterr);
         /* Stop after a timeout, because each further group would probably take as long. */
-        if (err != PYR_ERR_IO && err != PYR_ERR_TIMEOUT) {
+        if (err != PYR_ERR_IO && err != PYR_ERR_UNREACHABLE && err != PYR_ERR_TIMEOUT &&
+            err != PYR_ERR_OUTCOME_UNKNOWN) {
             err = migrate_tolerate(migration, err, reterr);
         }
     }

@@ -222,7 +222,8 @@ static enum pyr_err retry(struct migration *migration,
     migration->deadline_ns = client_deadline_ns(migration->client, 0);
     for (;;) {
         enum pyr_err err = stage(migration, reterr);
-        bool may_pass = err == PYR_ERR_IO || err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY ||
+        bool may_pass = err == PYR_ERR_IO || err == PYR_ERR_UNREACHABLE || err == PYR_ERR_TIMEOUT ||
+                        err == PYR_ERR_OUTCOME_UNKNOWN || err == PYR_ERR_BUSY ||
                         err == PYR_ERR_NOT_LEADER || err == PYR_ERR_CONDITION ||
                         err == PYR_ERR_NOT_FOUND || err == PYR_ERR_OUT_OF_RANGE ||
                         err == PYR_ERR_DISK_FULL;

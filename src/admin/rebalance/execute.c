@@ -85,6 +85,13 @@ static void request_planned_transfer(struct client *client,
     }
 }
 
+/* Return whether the controller was too busy to accept or to answer the request of @row. */
+static bool row_is_busy(const struct plan_row *row)
+{
+    enum pyr_err err = row->error.code;
+    return err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT || err == PYR_ERR_OUTCOME_UNKNOWN;
+}
+
 /* Advance the reassignment @row, using the current metadata in @partition. Return whether the
  * reassignment is in progress. */
 static bool row_step(struct client *client,
@@ -93,7 +100,7 @@ static bool row_step(struct client *client,
                      bool may_begin,
                      bool is_late)
 {
-    bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
+    bool is_busy = row_is_busy(row);
     ASSERT(!row->is_done);
     if (!partition) {
         row->is_requested = false;
@@ -123,7 +130,7 @@ static bool row_step(struct client *client,
 
 static bool row_is_finished(const struct plan_row *row, bool is_late)
 {
-    bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
+    bool is_busy = row_is_busy(row);
     bool may_retry = is_busy && !is_late;
     bool has_failed = !row->is_requested && row->error.code != PYR_OK && !may_retry;
     return row->is_done || has_failed;

@@ -92,7 +92,7 @@ static void request_transfer(struct client *client,
     enum pyr_err err =
         client_transfer_leadership(client, partition->row->log, dir_shard_key(move->name),
                                    partition->leader, move->to, &error);
-    if (err != PYR_OK && !err_can_retry(err)) {
+    if (err != PYR_OK && err != PYR_ERR_OUTCOME_UNKNOWN && !err_can_retry(err)) {
         move->error = error;
     }
     move->requested_ns = io_now_mono_ns(client_io(client));

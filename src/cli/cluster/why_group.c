@@ -69,7 +69,7 @@ static void show_next_record(struct cli_session *session,
     } else if (batch.record_count > 0) {
         print_next_record(schemas, &batch);
     }
-    pyr_consumer_close(consumer);
+    IGNORE_ERROR(pyr_consumer_close(consumer, nullptr), "it has nothing to commit");
 }
 
 void why_print_next_records(struct cli_session *session,

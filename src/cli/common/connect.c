@@ -60,7 +60,7 @@ static enum pyr_err probe_cluster(struct client *client,
             return err;
         }
         if (client_check_addresses(client, reterr) != PYR_OK) {
-            return PYR_ERR_IO;
+            return PYR_ERR_UNREACHABLE;
         }
         bool is_not_formed = connect_is_not_formed(reterr);
         is_last = is_last || (is_not_formed && !waits_until_formed);
@@ -108,7 +108,7 @@ enum pyr_err connect_open(const struct client_profile *profile,
     } else if (err != PYR_ERR_BUSY && !is_refusal(err)) {
         err_wrap(reterr, "no node can be reached");
     }
-    pyr_client_close(client);
+    api_client_close(client);
     return err;
 }
 

@@ -44,7 +44,7 @@ int cli_run(const struct args_command *command, int argc, char **argv)
     free(session.undo_program);
     view_close(session.client, session.view);
     diagnosis_close(session.client, &session.diagnosis);
-    pyr_client_close(session.api);
+    api_client_close(session.api);
     if (session.interrupt.message) {
         interrupt_end(&session.interrupt);
     }

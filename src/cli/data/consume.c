@@ -63,6 +63,7 @@ struct consume {
 
     /* With --group. */
     struct signals signals;
+    bool has_assignment;
     uint64_t commit_ns;     /* The time of the next commit. */
     struct pyr_error error; /* The first error in a rebalance callback. */
 };
@@ -273,12 +274,13 @@ static enum pyr_err start_partition(struct consume *consume,
                        "--from: partition %" PRIu32 " ends at offset %" PRId64, number, limit);
     }
     if (needs_seek) {
-        TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, offset, reterr));
+        TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, offset, -1,
+                                reterr));
     }
     if (needs_seek && options->group) {
         /* Otherwise, with --from=end, a member that takes over after a crash would skip records. */
-        TRY(ignore_rebalance(
-            pyr_consumer_commit_offset(consume->consumer, consume->name, number, offset, reterr)));
+        TRY(ignore_rebalance(pyr_consumer_commit_offset(consume->consumer, consume->name, number,
+                                                        offset, -1, reterr)));
     }
     if (options->is_following && !options->reads_uncommitted) {
         consume->watched_count += !consume->transactions[number].is_watched;
@@ -315,7 +317,7 @@ static enum pyr_err finish_partition(struct consume *consume,
     if (consume->options->group) {
         TRY(flush_output(reterr));
         err = pyr_consumer_commit_offset(consume->consumer, consume->name, batch->partition, offset,
-                                         reterr);
+                                         -1, reterr);
     }
     pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
     consume->unfinished--;
@@ -428,28 +430,37 @@ static enum pyr_err print_next(struct consume *consume, struct pyr_error *reterr
 static enum pyr_err commit_printed(struct consume *consume, struct pyr_error *reterr)
 {
     TRY(flush_output(reterr));
-    TRY(ignore_rebalance(pyr_consumer_commit(consume->consumer, reterr)));
+    TRY(ignore_rebalance(pyr_consumer_commit(consume->consumer, -1, reterr)));
     consume->commit_ns = io_now_mono_ns(consume->session->io) + NS_PER_S;
     return PYR_OK;
 }
 
-static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+static void on_assigned(void *ctx, const struct pyr_progress *partitions, size_t count)
 {
     struct consume *consume = ctx;
-    if (consume->error.code == PYR_OK && offset < 0) {
-        consume->error.code = find_start(consume, partition, &consume->error);
-    }
-    if (consume->error.code == PYR_OK) {
-        consume->error.code = start_partition(consume, partition, offset, &consume->error);
+
+    /* start_partition decides again which partitions are at their end. */
+    pyr_consumer_resume(consume->consumer, consume->name, PYR_PARTITION_ALL);
+    consume->has_assignment = true;
+    for (size_t index = 0; index < count && consume->error.code == PYR_OK; index++) {
+        const struct pyr_progress *row = &partitions[index];
+        if (row->committed < 0) {
+            consume->error.code = find_start(consume, row->partition, &consume->error);
+        }
+        if (consume->error.code == PYR_OK) {
+            consume->error.code =
+                start_partition(consume, row->partition, row->committed, &consume->error);
+        }
     }
     if (consume->error.code != PYR_OK) {
-        pyr_consumer_pause(consume->consumer, topic, PYR_PARTITION_ALL);
+        pyr_consumer_pause(consume->consumer, consume->name, PYR_PARTITION_ALL);
     }
 }
 
-static void on_revoked(void *ctx, bool is_lost)
+static void on_revoked(void *ctx, const struct pyr_progress *, size_t, bool is_lost)
 {
     struct consume *consume = ctx;
+    consume->has_assignment = false;
     consume->unfinished = 0;
     consume->watched_count = 0;
     memset(consume->transactions, 0, sizeof consume->transactions);
@@ -462,6 +473,7 @@ static enum pyr_err consume_group(struct consume *consume, struct pyr_error *ret
 {
     const struct pyr_group_options options = {.topics = &consume->name,
                                               .topic_count = 1,
+                                              .commit_ms = PYR_OFF,
                                               .on_assigned = on_assigned,
                                               .on_revoked = on_revoked,
                                               .ctx = consume};
@@ -474,10 +486,11 @@ static enum pyr_err consume_group(struct consume *consume, struct pyr_error *ret
         if (io_now_mono_ns(consume->session->io) >= consume->commit_ns) {
             TRY(commit_printed(consume, reterr));
         }
-        is_done = !consume->options->is_following && consume->unfinished == 0 &&
-                  pyr_consumer_has_assignment(consume->consumer);
+        is_done =
+            !consume->options->is_following && consume->unfinished == 0 && consume->has_assignment;
     }
-    pyr_consumer_leave(consume->consumer); /* Calls on_revoked for the last commit. */
+    IGNORE_ERROR(pyr_consumer_leave(consume->consumer, -1, nullptr),
+                 "on_revoked makes the last commit");
     *reterr = consume->error;
     return reterr->code;
 }
@@ -512,7 +525,8 @@ static enum pyr_err follow_topic(struct consume *consume, struct pyr_error *rete
                consume->partition_count <
                    client_topic_partitions(consume->session->client, consume->session->topic)) {
             uint32_t number = consume->partition_count++;
-            TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, 0, reterr));
+            TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, 0, -1,
+                                    reterr));
             TRY(start_partition(consume, number, 0, reterr));
         }
     }
@@ -596,12 +610,11 @@ static bool is_range_reversed(const struct consume_options *options, int64_t now
 
 static enum pyr_err consume_topic(struct consume *consume, struct pyr_error *reterr)
 {
-    struct pyr_consumer_options options;
+    struct pyr_consumer_options options = {0};
     if (is_range_reversed(consume->options, io_now_wall_ms(consume->session->io))) {
         return err_set(reterr, PYR_ERR_INVALID, "--from=%s is after --until=%s; swap them",
                        consume->options->from, consume->options->until);
     }
-    pyr_consumer_options_init(&options);
     options.level = (enum pyr_level)consume->options->level;
     if (options.level == PYR_LEVEL_LOCAL) {
         consume->session->end = CLIENT_POSITION_END_LOCAL;
@@ -632,7 +645,8 @@ static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *r
 
     enum pyr_err err = consume_topic(consume, reterr);
     cli_schemas_close(&consume->schemas);
-    pyr_consumer_close(consume->consumer);
+    IGNORE_ERROR(pyr_consumer_close(consume->consumer, nullptr),
+                 "it is in a group only after an error");
     signals_close(&consume->signals);
     if (err == PYR_OK && consume->left > 0 && !options->is_following &&
         !options->reads_uncommitted) {

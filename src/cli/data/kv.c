@@ -502,19 +502,16 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
                                       .delimiter = bytes_of_text("\n"),
                                       .line_bytes_max = IMPORT_LINE_BYTES_MAX}};
     struct pyr_error lost;
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.batch_bytes = IMPORT_BATCH_BYTES;
+    struct pyr_producer_options options = {.batch_bytes = IMPORT_BATCH_BYTES};
     if (cli->options.ttl_ns > 0) {
         (void)snprintf(import.ttl.text, sizeof import.ttl.text, "%" PRId64,
                        cli->options.ttl_ns / (int64_t)NS_PER_MS);
     }
     TRY(pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr));
     enum pyr_err err = import_lines(&import, reterr);
-    if (pyr_producer_flush(import.producer, &lost) != PYR_OK) {
+    if (pyr_producer_close(import.producer, &lost) != PYR_OK) {
         err = err_set(reterr, lost.code, "some lines were not imported: %s", lost.message);
     }
-    pyr_producer_close(import.producer);
     input_close(&import.input);
     TRY(err);
     if (cli->session->is_json) {
@@ -552,7 +549,7 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
         err = action(&cli, reterr);
         cli_schemas_close(&schemas);
     }
-    if (err == PYR_ERR_TIMEOUT) {
+    if (err == PYR_ERR_TIMEOUT || err == PYR_ERR_OUTCOME_UNKNOWN) {
         transactions_note(session->client, cli.name, "blocks writes to its keys");
     }
     pyr_kv_reader_close(cli.reader);

@@ -52,22 +52,22 @@ static enum pyr_err try_edit_indexes(struct cli_session *session,
                                      struct pyr_error *reterr)
 {
     struct client_topic_change change = {.name = session->args.operands[0]};
-    struct pyr_cluster *cluster = nullptr;
-    char text[2 * PYR_TABLE_INDEXES_BYTES] = "";
+    char text[2 * (TABLE_INDEXES_BYTES_MAX + 1)] = "";
     struct strbuf list = strbuf_of(text, sizeof text);
     const char *dropped = "";
 
-    TRY(pyr_cluster_read(session->api, change.name, &cluster, reterr));
-    struct pyr_table_options table = cluster->topics[0].options.table;
-    change.version = cluster->topics[0].options.version;
-    pyr_cluster_free(cluster);
-    if (!table.is_enabled) {
+    client_call_release(session->client, &session->call);
+    TRY(api_fetch_metadata(session->client, change.name, &session->call, reterr));
+    const struct wire_topic *topic = session->call.response.as.metadata_response.topics;
+    if (!topic_is_table(topic)) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is not a table", change.name);
     }
+    struct topic_setting old = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
+    change.version = topic->version;
     if (is_drop) {
-        TRY(copy_other_indexes(table.indexes, index, &list, &dropped, reterr));
+        TRY(copy_other_indexes(old.value.text, index, &list, &dropped, reterr));
     } else {
-        strbuf_format(&list, "%s%s%s", table.indexes, table.indexes[0] ? "," : "", index);
+        strbuf_format(&list, "%s%s%s", old.value.text, old.value.text[0] ? "," : "", index);
     }
     TRY(table_indexes_parse(bytes_of_text(text), &(struct table_indexes){0}, reterr));
     client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, text[0] ? text : nullptr);

@@ -18,6 +18,7 @@
 #include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
 #include "cli/data/schemas.h"
+#include "client/producer/bulk.h"
 #include "protocol/http/records.h"
 #include "record/adaptive_compress.h"
 
@@ -25,7 +26,7 @@ enum {
     BATCHES_MAX = 32, /* Batches in flight. */
     BATCH_BYTES = 1 << 17,
     LINGER_MS = 500,
-    CALL_RECORDS = 64, /* Records for one call of pyr_producer_start_many. */
+    CALL_RECORDS = 64, /* Records for one call of producer_start_many. */
 };
 
 /* The values of --acks, as Kafka spells them. */
@@ -71,12 +72,12 @@ struct produce {
     struct delivery_tally
         *unprinted; /* For --receipts: I/O threads must not block on the output. */
     size_t unprinted_count;
-    struct pyr_delivery failure; /* The failed batch with the earliest line. */
+    struct producer_delivery failure; /* The failed batch with the earliest line. */
 };
 
 /* -- Results -- */
 
-static void count_delivery(struct delivery_tally *total, const struct pyr_delivery *delivery)
+static void count_delivery(struct delivery_tally *total, const struct producer_delivery *delivery)
 {
     const struct pyr_receipt *receipt = &delivery->receipt;
     struct pyr_receipt *sum = &total->receipt;
@@ -114,7 +115,7 @@ static void tally_print(const struct cli_session *session, const struct delivery
                  receipt->replicas_durable, receipt->replicas_in_memory);
 }
 
-static bool on_delivery(void *ctx, const struct pyr_delivery *delivery)
+static bool on_delivery(void *ctx, const struct producer_delivery *delivery)
 {
     struct produce *produce = ctx;
     bool is_appended = delivery->error.code == PYR_OK;
@@ -140,10 +141,11 @@ static bool on_delivery(void *ctx, const struct pyr_delivery *delivery)
 static enum pyr_err collect_results(struct produce *produce, bool flushes, struct pyr_error *reterr)
 {
     if (flushes) {
-        IGNORE_ERROR(pyr_producer_flush(produce->producer, nullptr), "on_delivery gets the errors");
+        IGNORE_ERROR(pyr_producer_flush(produce->producer, -1, nullptr),
+                     "on_delivery gets the errors");
     }
     (void)pthread_mutex_lock(&produce->lock);
-    const struct pyr_delivery failure = produce->failure;
+    const struct producer_delivery failure = produce->failure;
     struct delivery_tally *list = produce->unprinted;
     size_t count = produce->unprinted_count;
     produce->unprinted = nullptr;
@@ -160,7 +162,7 @@ static enum pyr_err collect_results(struct produce *produce, bool flushes, struc
         return PYR_OK;
     }
     const char *outcome =
-        err == PYR_ERR_TIMEOUT ? "outcome unknown, may have been appended" : "not appended";
+        err == PYR_ERR_OUTCOME_UNKNOWN ? "outcome unknown, may have been appended" : "not appended";
     if (failure.record_count == 1) {
         return err_set(reterr, err, "%s %" PRIu64 " of the input: %s: %s", produce->input.unit,
                        failure.record_first, outcome, failure.error.message);
@@ -252,8 +254,8 @@ static enum pyr_err start_lines(struct produce *produce, struct pyr_error *reter
             count += err == PYR_OK;
         }
         if (count > 0) { /* The lines before an invalid one are appended. */
-            TRY(pyr_producer_start_many(produce->producer, (int32_t)options->partition, records,
-                                        count, reterr));
+            TRY(producer_start_many(produce->producer, (int32_t)options->partition, records, count,
+                                    reterr));
         }
         if (count == 0 || err != PYR_OK) {
             return err;
@@ -303,13 +305,12 @@ static enum pyr_err open_producer(struct produce *produce, struct pyr_error *ret
     const char *name = client_topic_name(produce->session->topic);
     uint32_t partitions =
         client_topic_partitions(produce->session->client, produce->session->topic);
-    struct pyr_producer_options options;
+    struct pyr_producer_options options = {0};
     if (given->partition >= partitions) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--partition: topic '%s' has partitions 0 to %" PRIu32, name,
                        partitions - 1);
     }
-    pyr_producer_options_init(&options);
     options.acks = acks_values[given->acks];
     options.compression = (enum pyr_compression)given->compression;
     options.linger_ms = LINGER_MS;
@@ -356,7 +357,7 @@ static enum pyr_err produce_topic(struct cli_session *session,
     TRY(cli_open_topic(session, session->args.operands[0], reterr));
     TRY(choose_schemas(session, produce, reterr));
     TRY(open_producer(produce, reterr));
-    pyr_producer_observe(produce->producer, on_delivery, produce);
+    producer_observe(produce->producer, on_delivery, produce);
     enum pyr_err err = produce_input(produce, &error);
     input_close(&produce->input);
     bool is_interrupted = interrupt_is_requested(&session->interrupt);
@@ -395,7 +396,7 @@ static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *r
     (void)pthread_mutex_init(&produce->lock, nullptr);
 
     enum pyr_err err = produce_topic(session, produce, reterr);
-    pyr_producer_close(produce->producer);
+    IGNORE_ERROR(pyr_producer_close(produce->producer, nullptr), "on_delivery gets the errors");
     cli_schemas_close(&produce->schemas);
     (void)pthread_mutex_destroy(&produce->lock);
     free(produce);

@@ -441,8 +441,7 @@ static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
     for (size_t index = 0; index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
         if (!topic_is_own(bytes_of_text(topic->name))) {
-            (void)printf("%s  %s\n", topic->options.table.is_enabled ? "table" : "topic",
-                         topic->name);
+            (void)printf("%s  %s\n", topic->is_table ? "table" : "topic", topic->name);
         }
     }
     pyr_cluster_free(cluster);

@@ -105,10 +105,9 @@ static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr
     const struct pyr_sql_options limits = {.result_bytes_max = worker->result_mib * MIB,
                                            .on_progress = on_worker_progress,
                                            .ctx = worker};
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     struct sandbox sandbox;
 
-    pyr_client_options_init(&options);
     options.name = "http-sql";
     load_system_files();
     TRY(sandbox_enter(WORKER_FD_END, &sandbox, reterr));
@@ -202,6 +201,6 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
     }
     (void)fflush(stdout);
     IGNORE_ERROR(pyr_sql_close(worker.sql, nullptr), "no statement is left");
-    pyr_client_close(worker.client);
+    api_client_close(worker.client);
     _exit(EXIT_SUCCESS);
 }

@@ -144,7 +144,7 @@ static enum pyr_err wait_for_site(struct cli_session *session, struct pyr_error 
 {
     for (bool is_first = true; !interrupt_is_requested(&session->interrupt); is_first = false) {
         enum pyr_err err = cli_connect(session, reterr);
-        if (err != PYR_ERR_IO && err != PYR_ERR_TIMEOUT && !err_can_retry(err)) {
+        if (err != PYR_ERR_IO && !err_can_retry(err)) {
             return err;
         }
         if (is_first) {

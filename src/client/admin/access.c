@@ -15,8 +15,7 @@ enum pyr_err client_access_list(struct client *client,
 {
     struct wire_message message = {.kind = WIRE_ACCESS_LIST, .as.access_list = request};
     *ret_call = (struct client_call){.target = request.only_caller ? CLIENT_ANY : CLIENT_CONTROLLER,
-                                     .is_idempotent = true,
-                                     .is_read_only = true};
+                                     .is_idempotent = true};
     return client_call_sync(client, ret_call, &message, nullptr, reterr);
 }
 

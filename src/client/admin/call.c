@@ -175,8 +175,8 @@ static enum pyr_err run_named(struct pyr_client *client,
         }
     }
     free(text);
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "%s succeeded, but there is no memory for its result",
-                   op->name);
+    return err_set(reterr, PYR_ERR_OUTCOME_UNKNOWN,
+                   "%s succeeded, but there is no memory for its result", op->name);
 }
 
 enum pyr_err pyr_admin_call(struct pyr_client *client,

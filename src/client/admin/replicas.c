@@ -311,7 +311,7 @@ static enum pyr_err transfer_step(struct client *client,
         enum pyr_err asked = client_transfer_leadership(client, row->log, shard, leader,
                                                         (struct node_id){*node}, &error);
         *ret_requested_ns = now_ns;
-        if (asked != PYR_OK && !err_can_retry(asked)) {
+        if (asked != PYR_OK && asked != PYR_ERR_OUTCOME_UNKNOWN && !err_can_retry(asked)) {
             return err_set(reterr, asked, "%s", error.message);
         }
     }
@@ -339,8 +339,9 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
             (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, nullptr);
         }
     } while (err == PYR_ERR_BUSY && io_now_mono_ns(client->io) < deadline_ns);
-    if (err == PYR_ERR_BUSY) {
-        err = err_recode(reterr, PYR_ERR_TIMEOUT);
+    bool may_complete = err_can_retry(err) || err == PYR_ERR_CANCELED;
+    if (may_complete && requested_ns > 0) {
+        err = err_recode(reterr, PYR_ERR_OUTCOME_UNKNOWN);
     }
     client_call_release(client->client, &call);
     if (err != PYR_OK) {

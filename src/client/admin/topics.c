@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/reserved.h"
 #include "base/time_units.h"
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
@@ -19,8 +20,6 @@
 #include "io/system.h"
 
 enum { INDEX_POLL_MS = 20 };
-
-static_assert(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
 
 /* -- Reading -- */
 
@@ -47,38 +46,6 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
         }
     }
     return bytes;
-}
-
-static struct pyr_topic_options options_of(const struct wire_topic *topic)
-{
-    const struct topic_setting indexes = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
-    struct pyr_topic_options options = {
-        .partitions = topic->partition_count,
-        .replicas = topic->replication_factor,
-        .write_quorum = topic->write_quorum,
-        .read_quorum = topic->read_quorum,
-        .unclean_election = topic->unclean_election,
-        .sync = (enum pyr_sync)topic_number_of(topic, TOPIC_CONFIG_SYNC),
-        .sync_interval_ms = (uint32_t)topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS),
-        .segment_bytes = topic_number_of(topic, TOPIC_CONFIG_SEGMENT_BYTES),
-        .retention_ms = topic_number_of(topic, TOPIC_CONFIG_RETENTION_MS),
-        .retention_bytes = topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES),
-        .cleanup_policy = (enum pyr_cleanup)topic_number_of(topic, TOPIC_CONFIG_CLEANUP),
-        .compaction = {topic_number_of(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
-                       topic_number_of(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
-                       topic_number_of(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
-                       (double)topic_number_of(topic, TOPIC_CONFIG_DIRTY_RATIO) / 100.0},
-        .table = {topic_is_table(topic),
-                  (enum pyr_table_partitioner)topic_number_of(topic,
-                                                              TOPIC_CONFIG_TABLE_PARTITIONER),
-                  topic_number_of(topic, TOPIC_CONFIG_TABLE_MEMORY), ""},
-        .version = topic->version};
-
-    if (options.compaction.delete_retention_ms == INT64_MAX) {
-        options.compaction.delete_retention_ms = PYR_FOREVER;
-    }
-    memcpy(options.table.indexes, indexes.value.text, strlen(indexes.value.text));
-    return options;
 }
 
 static const struct pyr_partition *partitions_copy(struct result_arena *arena,
@@ -117,8 +84,10 @@ static enum pyr_err copy_cluster(const struct wire_metadata_response *response,
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         topics[index] = (struct pyr_topic){.name = result_arena_string(&arena, row->name),
-                                           .options = options_of(row),
-                                           .partitions = partitions_copy(&arena, row)};
+                                           .partitions = partitions_copy(&arena, row),
+                                           .partition_count = row->partition_count,
+                                           .replicas = row->replication_factor,
+                                           .is_table = topic_is_table(row)};
     }
     for (uint32_t index = 0; index < response->node_count; index++) {
         const struct wire_node *row = &response->nodes[index];
@@ -167,11 +136,6 @@ void pyr_cluster_free(struct pyr_cluster *cluster)
 }
 
 /* -- Changing -- */
-
-void pyr_topic_options_init(struct pyr_topic_options *options)
-{
-    *options = (struct pyr_topic_options){.partitions = 1, .sync = PYR_SYNC_DEFAULT};
-}
 
 /* Return the entry for the setting @key in change->configs, adding one if there is none. */
 static struct wire_config_change *config_row(struct client_topic_change *change,
@@ -333,7 +297,7 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
         return PYR_OK;
     }
     return err_set(
-        reterr, PYR_ERR_TIMEOUT,
+        reterr, PYR_ERR_OUTCOME_UNKNOWN,
         "the indexes of '%s' were changed, but are not ready yet; the nodes keep building them: %s",
         name, error.message);
 }
@@ -380,103 +344,29 @@ enum pyr_err client_topic_alter(struct client *client,
     return err;
 }
 
-static bool is_retention_limit(uint64_t number)
-{
-    return number > 0 && number < INT64_MAX;
-}
-
-/* Add @options to @change, except for the replica count and the indexes. For a new topic, a zero
- * selects the cluster's default. */
+/* Add @options, which may be NULL, to @change. */
 static enum pyr_err take_topic_options(struct client_topic_change *change,
                                        const struct pyr_topic_options *options,
-                                       bool is_new,
                                        struct pyr_error *reterr)
 {
-    const struct pyr_compaction *compaction = &options->compaction;
-
-    const struct {
-        uint64_t number;
-        enum topic_config key;
-        bool omits_zero;
-    } rows[] = {
-        {options->cleanup_policy, TOPIC_CONFIG_CLEANUP, true},
-        {options->write_quorum, TOPIC_CONFIG_WRITE_QUORUM, true},
-        {options->read_quorum, TOPIC_CONFIG_READ_QUORUM, true},
-        {options->sync_interval_ms, TOPIC_CONFIG_SYNC_INTERVAL_MS, true},
-        {options->segment_bytes, TOPIC_CONFIG_SEGMENT_BYTES, is_new},
-        {options->retention_ms, TOPIC_CONFIG_RETENTION_MS, is_new},
-        {options->retention_bytes, TOPIC_CONFIG_RETENTION_BYTES, is_new},
-        {compaction->min_compaction_lag_ms, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS, is_new},
-        {compaction->max_compaction_lag_ms, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS, is_new},
-        {compaction->delete_retention_ms, TOPIC_CONFIG_DELETE_RETENTION_MS, is_new},
-        {percent_of_ratio(compaction->min_cleanable_dirty_ratio), TOPIC_CONFIG_DIRTY_RATIO, is_new},
-        {options->table.is_enabled, TOPIC_CONFIG_TABLE, is_new},
-        {options->table.partitioner, TOPIC_CONFIG_TABLE_PARTITIONER, is_new},
-        {options->table.memory_bytes, TOPIC_CONFIG_TABLE_MEMORY, is_new},
-    };
-
-    bool has_retention_limit =
-        is_retention_limit(options->retention_ms) || is_retention_limit(options->retention_bytes);
-    if (options->cleanup_policy == PYR_CLEANUP_COMPACT && has_retention_limit) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "cleanup policy 'compact' allows no retention limit; remove the limit "
-                       "or use 'compact,delete'");
+    if (!options) {
+        return PYR_OK;
     }
-    if (!memchr(options->table.indexes, '\0', sizeof options->table.indexes)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "the option table.indexes does not end with a NUL byte");
-    }
+    TRY(RESERVED_CHECK(options, reterr));
     change->partition_count = options->partitions;
-    for (size_t index = 0; index < COUNT_OF(rows); index++) {
-        if (rows[index].number != 0 || !rows[index].omits_zero) {
-            client_topic_ensure_number(change, rows[index].key, rows[index].number);
-        }
+    change->replication_factor = options->replicas;
+    if (options->is_table) {
+        client_topic_set(change, TOPIC_CONFIG_TABLE, "true");
     }
-    if (options->sync != PYR_SYNC_DEFAULT) {
-        client_topic_ensure_number(change, TOPIC_CONFIG_SYNC, options->sync);
-    }
-    /* For a new topic, store each chosen value explicitly, even if it equals the current default,
-     * so that a later change of the default does not affect it. Do not do that for an existing
-     * topic, whose options may merely have been read back. */
-    for (uint32_t index = 0; is_new && index < change->config_count; index++) {
-        struct wire_config_change *row = &change->configs[index];
-        if (topic_config_info(topic_config_find(row->name))->node_key) {
-            row->action = TOPIC_CONFIG_ACTION_SET;
+    for (size_t index = 0; index < options->config_count; index++) {
+        const struct pyr_config *config = &options->configs[index];
+        TRY(RESERVED_CHECK(config, reterr));
+        if (!config->name) {
+            return err_set(reterr, PYR_ERR_INVALID, "topic setting %zu has no name", index);
         }
+        TRY(client_topic_set_named(change, bytes_of_text(config->name), config->value, reterr));
     }
     return PYR_OK;
-}
-
-static enum pyr_err set_configs(struct client_topic_change *change,
-                                const struct pyr_config *configs,
-                                size_t count,
-                                struct pyr_error *reterr)
-{
-    for (size_t index = 0; index < count; index++) {
-        TRY(client_topic_set_named(change, bytes_of_text(configs[index].name), configs[index].value,
-                                   reterr));
-    }
-    return PYR_OK;
-}
-
-enum pyr_err pyr_topic_create_with(struct pyr_client *client,
-                                   const char *name,
-                                   const struct pyr_topic_options *options,
-                                   const struct pyr_config *configs,
-                                   size_t count,
-                                   struct pyr_error *reterr)
-{
-    struct client_topic_change change = {.name = name};
-
-    if (options) {
-        TRY(take_topic_options(&change, options, true, reterr));
-        change.replication_factor = options->replicas;
-        change.unclean_election = options->unclean_election;
-        client_topic_ensure(&change, TOPIC_CONFIG_TABLE_INDEXES, options->table.indexes);
-    }
-    TRY(api_check_fork(client, reterr));
-    TRY(set_configs(&change, configs, count, reterr));
-    return client_topic_create(client->client, &change, reterr);
 }
 
 enum pyr_err pyr_topic_create(struct pyr_client *client,
@@ -484,46 +374,11 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
                               const struct pyr_topic_options *options,
                               struct pyr_error *reterr)
 {
-    return pyr_topic_create_with(client, name, options, nullptr, 0, reterr);
-}
+    struct client_topic_change change = {.name = name};
 
-/* Alter the existing @topic, which is called @name, so that it has all of the @options. */
-static enum pyr_err request_options(struct client *client,
-                                    const char *name,
-                                    const struct pyr_topic_options *options,
-                                    const struct wire_topic *topic,
-                                    struct pyr_error *reterr)
-{
-    const struct topic_setting indexes = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
-    struct client_topic_change change = {.name = name, .version = options->version};
-
-    if (options->unclean_election != topic->unclean_election) {
-        return err_set(
-            reterr, PYR_ERR_UNSUPPORTED,
-            "topic '%s': changing unclean_election is not supported; create a new topic instead",
-            name);
-    }
-    /* Quorums that the caller has only read back belong to the old replication factor. */
-    struct pyr_topic_options wanted = *options;
-    if (options->replicas != 0 && options->replicas != topic->replication_factor) {
-        if (options->write_quorum == topic->write_quorum) {
-            wanted.write_quorum = 0;
-        }
-        if (options->read_quorum == topic->read_quorum) {
-            wanted.read_quorum = 0;
-        }
-    }
-    TRY(take_topic_options(&change, &wanted, false, reterr));
-    /* Send the replication factor only if the caller has changed it, or has set the write quorum
-     * size to 0 to reset it. The caller may just be passing back the value that it read. Sending
-     * that would undo any reassignment that gave a partition another replica count. */
-    if (options->replicas != topic->replication_factor || options->write_quorum == 0) {
-        change.replication_factor = options->replicas;
-    }
-    if (strcmp(options->table.indexes, indexes.value.text) != 0) {
-        client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, options->table.indexes);
-    }
-    return request_alter(client, &change, topic, reterr);
+    TRY(api_check_fork(client, reterr));
+    TRY(take_topic_options(&change, options, reterr));
+    return client_topic_create(client->client, &change, reterr);
 }
 
 enum pyr_err pyr_topic_alter(struct pyr_client *client,
@@ -531,28 +386,10 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
                              const struct pyr_topic_options *options,
                              struct pyr_error *reterr)
 {
-    struct client_call call;
-
-    TRY(api_check_fork(client, reterr));
-    TRY(api_check_topic(name, reterr));
-    enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
-    if (err == PYR_OK) {
-        err = request_options(client->client, name, options,
-                              call.response.as.metadata_response.topics, reterr);
-    }
-    client_call_release(client->client, &call);
-    return err;
-}
-
-enum pyr_err pyr_topic_configure(struct pyr_client *client,
-                                 const char *name,
-                                 const struct pyr_config *configs,
-                                 size_t count,
-                                 struct pyr_error *reterr)
-{
     struct client_topic_change change = {.name = name};
+
     TRY(api_check_fork(client, reterr));
-    TRY(set_configs(&change, configs, count, reterr));
+    TRY(take_topic_options(&change, options, reterr));
     return client_topic_alter(client->client, &change, reterr);
 }
 

@@ -60,7 +60,7 @@ enum pyr_err client_topic_create(struct client *client,
                                  struct pyr_error *reterr);
 
 /** Alter a topic, and wait until new partitions accept appends and new indexes can be scanned.
- * The errors are those of pyr_topic_alter. */
+ * The errors are those of pyr_topic_alter, and PYR_ERR_CONDITION for another `version`. */
 enum pyr_err client_topic_alter(struct client *client,
                                 const struct client_topic_change *change,
                                 struct pyr_error *reterr);

@@ -2,7 +2,6 @@
 /*
  * Opens and closes a consumer, manages its assigned partitions, and reports its progress.
  */
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,38 +9,41 @@
 #include "base/reserved.h"
 #include "client/consumer/internal.h"
 
-void pyr_consumer_options_init(struct pyr_consumer_options *options)
-{
-    *options = (struct pyr_consumer_options){.fetch_bytes = CLIENT_FETCH_BYTES_DEFAULT,
-                                             .records_max = CONSUMER_RECORDS_DEFAULT};
-}
-
 /* -- Opening and closing -- */
+
+static void consumer_on_metadata(struct client_timer *timer)
+{
+    consumer_notify(timer->ctx);
+}
 
 enum pyr_err pyr_consumer_open(struct pyr_client *client,
                                const struct pyr_consumer_options *options,
                                struct pyr_consumer **ret_consumer,
                                struct pyr_error *reterr)
 {
-    struct pyr_consumer_options defaults;
-    pyr_consumer_options_init(&defaults);
-    const struct pyr_consumer_options *given = options ? options : &defaults;
+    struct pyr_consumer_options given = options ? *options : (struct pyr_consumer_options){0};
     TRY(api_check_fork(client, reterr));
-    TRY(RESERVED_CHECK(given, reterr));
-    if ((uint32_t)given->level > PYR_LEVEL_QUORUM || given->records_max == 0 ||
-        given->records_max > CONSUMER_RECORDS_MAX) {
+    TRY(RESERVED_CHECK(&given, reterr));
+    if ((uint32_t)given.level > PYR_LEVEL_QUORUM || given.records_max > CONSUMER_RECORDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "records_max must be 1 to %d, and level must be a PYR_LEVEL value",
+                       "records_max must be at most %d, and level must be a PYR_LEVEL value",
                        CONSUMER_RECORDS_MAX);
+    }
+    if (given.records_max == 0) {
+        given.records_max = CONSUMER_RECORDS_DEFAULT;
     }
     struct pyr_consumer *consumer = calloc(1, sizeof *consumer);
     if (!consumer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a consumer");
     }
     consumer->client = client;
-    consumer->options = *given;
+    consumer->options = given;
+    consumer->metadata_timer = (struct client_timer){.run = consumer_on_metadata, .ctx = consumer};
+    consumer->handle =
+        (struct api_handle){.kind = "consumer", .on_cancel = consumer_notify, .ctx = consumer};
     (void)pthread_mutex_init(&consumer->lock, nullptr);
     client_cond_init(&consumer->wakeup);
+    api_handle_add(client, &consumer->handle);
     *ret_consumer = consumer;
     return PYR_OK;
 }
@@ -52,29 +54,33 @@ static void source_close(struct pyr_consumer *consumer, struct source *source)
     client_topic_close(consumer->client->client, source->topic);
 }
 
-void pyr_consumer_close(struct pyr_consumer *consumer)
+enum pyr_err pyr_consumer_close(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    if (!consumer || api_check_fork(consumer->client, nullptr) != PYR_OK) {
-        return;
+    if (!consumer) {
+        return PYR_OK;
     }
-    consumer_group_close(consumer);
+    TRY(api_check_fork(consumer->client, reterr));
+    enum pyr_err err = consumer_group_close(consumer, reterr);
+    assign_requests_drop(consumer, nullptr, PYR_PARTITION_ALL);
+    client_timer_stop(consumer->client->client, &consumer->metadata_timer);
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         source_close(consumer, &consumer->sources[index]);
     }
+    api_handle_remove(consumer->client, &consumer->handle);
     notifier_close(&consumer->poll_notifier);
-    notifier_close(&consumer->commit_notifier);
+    notifier_close(&consumer->wait_notifier);
     (void)pthread_cond_destroy(&consumer->wakeup);
     (void)pthread_mutex_destroy(&consumer->lock);
     free(consumer->headers);
     free(consumer->records);
     free(consumer->sources);
     free(consumer);
+    return err;
 }
 
 /* -- Assignment -- */
 
-/* Return whether @source matches topic @name and @partition, which may be PYR_PARTITION_ALL. */
-static bool source_matches(const struct source *source, const char *name, int32_t partition)
+bool source_matches(const struct source *source, const char *name, int32_t partition)
 {
     bool is_same_partition =
         partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition;
@@ -85,7 +91,7 @@ static bool source_matches(const struct source *source, const char *name, int32_
  * offset. */
 static enum client_position place_kind(const struct position *place)
 {
-    ASSERT(place->is_time || place->offset < 0);
+    ASSERT(position_needs_lookup(place));
 
     if (place->is_time) {
         return CLIENT_POSITION_TIME;
@@ -100,7 +106,7 @@ enum pyr_err position_resolve_offset(struct client *client,
                                      int64_t *ret_offset,
                                      struct pyr_error *reterr)
 {
-    if (!position->is_time && position->offset >= 0) {
+    if (!position_needs_lookup(position)) {
         *ret_offset = position->offset;
         return PYR_OK;
     }
@@ -109,13 +115,24 @@ enum pyr_err position_resolve_offset(struct client *client,
                               position->timestamp_ms, ret_offset, reterr);
 }
 
+void source_seek_reader(struct source *source)
+{
+    const struct position *place = &source->position;
+
+    if (position_needs_lookup(place)) {
+        client_reader_seek_position(source->reader, place_kind(place), place->timestamp_ms);
+    } else {
+        client_reader_seek(source->reader, place->offset);
+    }
+}
+
 enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_error *reterr)
 {
     struct client *client = consumer->client->client;
     const struct position *place = &source->position;
-    bool is_known = !place->is_time && place->offset >= 0;
+    bool is_known = !position_needs_lookup(place);
     const struct client_reader_options options = {.partition = source->partition,
                                                   .offset = is_known ? place->offset : 0,
                                                   .epoch = is_known ? place->epoch : 0,
@@ -132,7 +149,7 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
 
     TRY(client_reader_open(client, &options, &source->reader, reterr));
     if (!is_known) {
-        client_reader_seek_position(source->reader, place_kind(place), place->timestamp_ms);
+        source_seek_reader(source);
     }
     return PYR_OK;
 }
@@ -187,110 +204,6 @@ void source_restart(struct pyr_consumer *consumer, struct source *source)
     source->offset_to_commit = -1;
 }
 
-/* Seek the already assigned partition @source to the position @place. */
-static enum pyr_err source_seek(struct pyr_consumer *consumer,
-                                struct source *source,
-                                const struct position *place,
-                                struct pyr_error *reterr)
-{
-    int64_t offset = 0;
-
-    source->position = *place;
-    source_restart(consumer, source);
-    source->is_started = false;
-    if (!source->reader) {
-        return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */
-    }
-    TRY(position_resolve_offset(consumer->client->client, source->partition, place,
-                                consumer->options.reads_uncommitted, &offset, reterr));
-    client_reader_seek(source->reader, offset);
-    source->is_end_reported = false;
-    return PYR_OK;
-}
-
-/* Assign partition @number of topic @name to @consumer, to be read from position @place. If it is
- * already assigned, only seek to @place. */
-static enum pyr_err source_assign(struct pyr_consumer *consumer,
-                                  const char *name,
-                                  uint32_t number,
-                                  const struct position *place,
-                                  struct pyr_error *reterr)
-{
-    for (uint32_t index = 0; index < consumer->source_count; index++) {
-        if (source_matches(&consumer->sources[index], name, (int32_t)number)) {
-            return source_seek(consumer, &consumer->sources[index], place, reterr);
-        }
-    }
-    TRY(source_add(consumer, name, number, place, reterr));
-    ASSERT(consumer->source_count > 0);
-    struct source *source = &consumer->sources[consumer->source_count - 1];
-    source->position.is_time = false;
-    enum pyr_err err = position_resolve_offset(consumer->client->client, source->partition, place,
-                                               consumer->options.reads_uncommitted,
-                                               &source->position.offset, reterr);
-    if (err == PYR_OK) {
-        err = source_open_reader(consumer, source, reterr);
-    }
-    if (err != PYR_OK) {
-        source_close(consumer, source);
-        consumer->source_count--;
-    }
-    return err;
-}
-
-static enum pyr_err sources_assign(struct pyr_consumer *consumer,
-                                   const char *topic,
-                                   int32_t partition,
-                                   const struct position *place,
-                                   struct pyr_error *reterr)
-{
-    struct client_topic *open = nullptr;
-    TRY(api_topic_open(consumer->client, topic, &open, reterr));
-    uint32_t count = client_topic_partitions(consumer->client->client, open);
-    uint32_t first = partition == PYR_PARTITION_ALL ? 0 : (uint32_t)partition;
-    uint32_t end = partition == PYR_PARTITION_ALL ? count : first + 1;
-    enum pyr_err err = PYR_OK;
-    if (partition < PYR_PARTITION_ALL || end > count) {
-        err = err_set(reterr, PYR_ERR_INVALID,
-                      "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, topic, count - 1,
-                      partition);
-    }
-    for (uint32_t number = first; number < end && err == PYR_OK; number++) {
-        err = source_assign(consumer, topic, number, place, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "%s-%" PRIu32, topic, number);
-        }
-    }
-    client_topic_close(consumer->client->client, open);
-    consumer_notify(consumer);
-    return err;
-}
-
-enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
-                                 const char *topic,
-                                 int32_t partition,
-                                 int64_t offset,
-                                 struct pyr_error *reterr)
-{
-    const struct position place = {.offset = offset};
-
-    if (offset < PYR_READ_FIRST) {
-        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
-    }
-    return sources_assign(consumer, topic, partition, &place, reterr);
-}
-
-enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
-                                      const char *topic,
-                                      int32_t partition,
-                                      int64_t timestamp_ms,
-                                      struct pyr_error *reterr)
-{
-    const struct position place = {.is_time = true, .timestamp_ms = timestamp_ms};
-
-    return sources_assign(consumer, topic, partition, &place, reterr);
-}
-
 void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t partition)
 {
     uint32_t kept = 0;
@@ -309,6 +222,7 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
 void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
     if (api_check_fork(consumer->client, nullptr) == PYR_OK) {
+        assign_requests_drop(consumer, topic, partition);
         sources_remove(consumer, topic, partition);
         consumer_notify(consumer);
     }
@@ -333,6 +247,10 @@ static void sources_pause(struct pyr_consumer *consumer,
         }
         source->is_paused = is_paused;
     }
+    assign_requests_pause(consumer, topic, partition, is_paused);
+    if (consumer->membership) {
+        consumer_group_pause(consumer->membership, topic, partition, is_paused);
+    }
     consumer_notify(consumer);
 }
 
@@ -351,10 +269,24 @@ void pyr_consumer_resume(struct pyr_consumer *consumer, const char *topic, int32
 /* Return the offset of the next record that a poll returns from @source, or -1 if unknown. */
 static int64_t source_position(const struct source *source)
 {
-    if (source->is_started) {
+    if (source->reader && client_reader_is_resolved(source->reader)) {
         return client_reader_offset(source->reader);
     }
     return source->position.is_time ? -1 : MAX(source->position.offset, -1);
+}
+
+struct pyr_progress source_progress(const struct source *source)
+{
+    int64_t position = source_position(source);
+    bool has_lag = position >= 0 && source->offset_end >= 0;
+
+    return (struct pyr_progress){.topic = client_topic_name(source->topic),
+                                 .partition = source->number,
+                                 .is_paused = source->is_paused,
+                                 .position = position,
+                                 .committed = source->offset_committed,
+                                 .end = source->offset_end,
+                                 .lag = has_lag ? MAX(source->offset_end - position, 0) : -1};
 }
 
 size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
@@ -362,18 +294,7 @@ size_t pyr_consumer_progress(const struct pyr_consumer *consumer,
                              size_t capacity)
 {
     for (size_t index = 0; index < MIN(capacity, consumer->source_count); index++) {
-        const struct source *source = &consumer->sources[index];
-        int64_t position = source_position(source);
-        bool has_lag = position >= 0 && source->offset_end >= 0;
-
-        ret_partitions[index] =
-            (struct pyr_progress){.topic = client_topic_name(source->topic),
-                                  .partition = source->number,
-                                  .is_paused = source->is_paused,
-                                  .position = position,
-                                  .committed = source->offset_committed,
-                                  .end = source->offset_end,
-                                  .lag = has_lag ? MAX(source->offset_end - position, 0) : -1};
+        ret_partitions[index] = source_progress(&consumer->sources[index]);
     }
     return consumer->source_count;
 }

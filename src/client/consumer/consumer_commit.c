@@ -66,7 +66,8 @@ static void commit_finish(struct pyr_consumer *consumer)
 
     /* The next commit makes up for a transient error, and the next step revokes a lost
      * assignment. */
-    bool is_transient = err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY;
+    bool is_transient =
+        err == PYR_ERR_OUTCOME_UNKNOWN || err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY;
     if (!is_transient && err != PYR_ERR_CONDITION) {
         membership->commit_error = membership->commit_result;
     }
@@ -138,49 +139,6 @@ static enum pyr_err check_membership(const struct pyr_consumer *consumer, struct
     return PYR_OK;
 }
 
-/* Commit the marked offsets. An earlier failure no longer counts, because this commit repeats those
- * offsets. */
-static void commit_request(struct pyr_consumer *consumer)
-{
-    (void)consumer_commits_advance(consumer);
-    consumer->membership->commit_result.code = PYR_OK;
-    consumer->membership->is_commit_wanted = true;
-    (void)consumer_commits_advance(consumer);
-}
-
-/* Wait for all commits that were asked for. Return false if @timeout_ms passes first. */
-static bool commits_wait(struct pyr_consumer *consumer, int64_t timeout_ms)
-{
-    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
-    uint64_t seen = consumer_event_count(consumer);
-
-    while (!consumer_commits_advance(consumer)) {
-        if (!consumer_wait(consumer, &consumer->commit_notifier, seen, IO_TIME_NEVER,
-                           deadline_ns)) {
-            return false;
-        }
-        seen = consumer_event_count(consumer);
-    }
-    consumer->membership->commit_error.code = PYR_OK; /* The caller reports it, not a poll. */
-    return true;
-}
-
-/* Commit the marked offsets with the client's timeout, and return the result. */
-static enum pyr_err commit_blocking(struct pyr_consumer *consumer, struct pyr_error *reterr)
-{
-    struct membership *membership = consumer->membership;
-
-    membership->is_commit_blocking = true;
-    commit_request(consumer);
-    (void)commits_wait(consumer, -1);
-    membership->is_commit_blocking = false;
-
-    if (membership->commit_result.code != PYR_OK && reterr) {
-        *reterr = membership->commit_result;
-    }
-    return membership->commit_result.code;
-}
-
 enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     const struct pyr_error *result = &consumer->membership->commit_result;
@@ -188,20 +146,55 @@ enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer, struct 
     if (result->code == PYR_OK) {
         return PYR_OK;
     }
-    return err_set(reterr, result->code == PYR_ERR_TIMEOUT ? PYR_ERR_IO : result->code,
-                   "the last commit has failed: %s", result->message);
+    /* A commit times out, without an unknown outcome, only while it waits for a connection. */
+    return err_set(reterr, result->code == PYR_ERR_TIMEOUT ? PYR_ERR_UNREACHABLE : result->code,
+                   "the commit has failed: %s", result->message);
 }
 
-enum pyr_err pyr_consumer_commit_wait(struct pyr_consumer *consumer,
-                                      int64_t timeout_ms,
-                                      struct pyr_error *reterr)
+/* Wait until @deadline_ns for all commits that were asked for, and return the last one's result. */
+static enum pyr_err commits_wait(struct pyr_consumer *consumer,
+                                 uint64_t deadline_ns,
+                                 struct pyr_error *reterr)
 {
-    TRY(check_membership(consumer, reterr));
+    uint64_t seen = consumer_event_count(consumer);
 
-    if (!commits_wait(consumer, timeout_ms)) {
-        return err_set(reterr, PYR_ERR_TIMEOUT, "the commit has not finished yet");
+    while (!consumer_commits_advance(consumer)) {
+        if (!consumer_wait(consumer, &consumer->wait_notifier, seen, IO_TIME_NEVER, deadline_ns)) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "the commit has not finished yet");
+        }
+        seen = consumer_event_count(consumer);
     }
+    consumer->membership->commit_error.code = PYR_OK; /* The caller reports it, not a poll. */
     return consumer_commit_result(consumer, reterr);
+}
+
+/* Commit the marked offsets, and wait up to @timeout_ms. An earlier failure no longer counts,
+ * because this commit repeats those offsets. */
+static enum pyr_err commit_marked(struct pyr_consumer *consumer,
+                                  int64_t timeout_ms,
+                                  struct pyr_error *reterr)
+{
+    struct membership *membership = consumer->membership;
+
+    membership->is_commit_blocking = timeout_ms != 0;
+    (void)consumer_commits_advance(consumer);
+    membership->commit_result.code = PYR_OK;
+    membership->is_commit_wanted = true;
+    enum pyr_err err =
+        commits_wait(consumer, api_deadline_ns(consumer->client, timeout_ms), reterr);
+    membership->is_commit_blocking = false;
+    return err;
+}
+
+enum pyr_err pyr_consumer_wait(struct pyr_consumer *consumer,
+                               int64_t timeout_ms,
+                               struct pyr_error *reterr)
+{
+    TRY(api_check_fork(consumer->client, reterr));
+    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
+
+    TRY(assignments_wait(consumer, &consumer->wait_notifier, deadline_ns, reterr));
+    return consumer->membership ? commits_wait(consumer, deadline_ns, reterr) : PYR_OK;
 }
 
 /* Make the next commit include all records that were returned. */
@@ -216,19 +209,13 @@ static enum pyr_err mark_returned(struct pyr_consumer *consumer, struct pyr_erro
     return PYR_OK;
 }
 
-enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr_error *reterr)
+enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
+                                 int64_t timeout_ms,
+                                 struct pyr_error *reterr)
 {
     TRY(mark_returned(consumer, reterr));
 
-    commit_request(consumer);
-    return PYR_OK;
-}
-
-enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr)
-{
-    TRY(mark_returned(consumer, reterr));
-
-    return commit_blocking(consumer, reterr);
+    return commit_marked(consumer, timeout_ms, reterr);
 }
 
 /* Make the next commit include @offset for @partition of @topic. */
@@ -243,7 +230,7 @@ static enum pyr_err mark_offset(struct pyr_consumer *consumer,
     if (!consumer->membership || consumer->membership->options.commit_ms > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot commit a specific offset: first join a group with auto-commit "
-                       "off (commit_ms = 0)");
+                       "off (commit_ms = PYR_OFF)");
     }
     if (offset < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot commit the negative offset %" PRId64,
@@ -266,21 +253,10 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                                         const char *topic,
                                         uint32_t partition,
                                         int64_t offset,
+                                        int64_t timeout_ms,
                                         struct pyr_error *reterr)
 {
     TRY(mark_offset(consumer, topic, partition, offset, reterr));
 
-    return commit_blocking(consumer, reterr);
-}
-
-enum pyr_err pyr_consumer_commit_offset_start(struct pyr_consumer *consumer,
-                                              const char *topic,
-                                              uint32_t partition,
-                                              int64_t offset,
-                                              struct pyr_error *reterr)
-{
-    TRY(mark_offset(consumer, topic, partition, offset, reterr));
-
-    commit_request(consumer);
-    return PYR_OK;
+    return commit_marked(consumer, timeout_ms, reterr);
 }

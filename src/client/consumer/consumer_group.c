@@ -9,6 +9,7 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/reserved.h"
@@ -16,10 +17,66 @@
 #include "client/consumer/internal.h"
 #include "io/io.h"
 
-void pyr_group_options_init(struct pyr_group_options *options)
+/* -- The partitions of the last assignment -- */
+
+void consumer_group_pause(struct membership *membership,
+                          const char *name,
+                          int32_t partition,
+                          bool is_paused)
 {
-    *options = (struct pyr_group_options){.start_offset = PYR_READ_FIRST,
-                                          .commit_ms = CONSUMER_COMMIT_MS_DEFAULT};
+    uint32_t topic = client_group_topic_index(membership->group, bytes_of_text(name));
+    bool is_all = partition == PYR_PARTITION_ALL;
+
+    if (topic < membership->options.topic_count && (is_all || !is_paused)) {
+        membership->is_topic_paused[topic] = is_paused;
+    }
+    for (uint32_t index = 0; index < membership->partition_count; index++) {
+        struct pyr_progress *row = &membership->partitions[index];
+        if ((is_all || row->partition == (uint32_t)partition) && strcmp(row->topic, name) == 0) {
+            row->is_paused = is_paused;
+        }
+    }
+}
+
+static bool starts_paused(const struct membership *membership,
+                          const struct client_assignment *assignment)
+{
+    for (uint32_t index = 0; index < membership->partition_count; index++) {
+        const struct pyr_progress *row = &membership->partitions[index];
+        if (row->is_paused && row->partition == assignment->number &&
+            strcmp(row->topic, assignment->topic) == 0) {
+            return true;
+        }
+    }
+    uint32_t topic = client_group_topic_index(membership->group, bytes_of_text(assignment->topic));
+    return membership->is_topic_paused[topic];
+}
+
+/* Describe the group's current assignment in membership->partitions. */
+static void partitions_describe(struct pyr_consumer *consumer)
+{
+    struct membership *membership = consumer->membership;
+    const struct client_assignment *assignments =
+        client_group_assignments(membership->group, &membership->partition_count);
+
+    /* These values remain for the partitions that the application has unassigned. */
+    for (uint32_t index = 0; index < membership->partition_count; index++) {
+        membership->partitions[index] =
+            (struct pyr_progress){.topic = assignments[index].topic,
+                                  .partition = assignments[index].number,
+                                  .position = -1,
+                                  .committed = -1,
+                                  .end = -1,
+                                  .lag = -1};
+    }
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        const struct source *source = &consumer->sources[index];
+        if (source->assignment) {
+            struct pyr_progress *row = &membership->partitions[source->assignment - assignments];
+            *row = source_progress(source);
+            row->topic = source->assignment->topic; /* This copy outlives the source. */
+        }
+    }
 }
 
 /* -- Assignment and revocation -- */
@@ -39,7 +96,9 @@ static void revocation_begin(struct pyr_consumer *consumer, bool is_lost)
     struct membership *membership = consumer->membership;
 
     if (membership->options.on_revoked && membership->has_assignment) {
-        membership->options.on_revoked(membership->options.ctx, is_lost);
+        partitions_describe(consumer);
+        membership->options.on_revoked(membership->options.ctx, membership->partitions,
+                                       membership->partition_count, is_lost);
     }
     membership->is_revoking = true;
     membership->has_assignment = false;
@@ -87,27 +146,35 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
     uint32_t count = 0;
     const struct client_assignment *assignments =
         client_group_assignments(membership->group, &count);
+    int64_t start_offset = membership->options.starts_at_end ? PYR_READ_END : PYR_READ_FIRST;
+
     while (membership->added < count) {
         const struct client_assignment *assignment = &assignments[membership->added];
-        const struct position place = {.offset = assignment->offset >= 0
-                                                     ? assignment->offset
-                                                     : membership->options.start_offset,
+        const struct position place = {.offset = assignment->offset >= 0 ? assignment->offset
+                                                                         : start_offset,
                                        .epoch = assignment->epoch};
         TRY(source_add(consumer, assignment->topic, assignment->number, &place, reterr));
         struct source *source = &consumer->sources[consumer->source_count - 1];
         source->assignment = assignment;
         source->offset_committed = assignment->offset;
+        source->is_paused = starts_paused(membership, assignment);
         membership->added++;
     }
+    struct pyr_progress *partitions = calloc(count + 1, sizeof *partitions);
+    if (!partitions) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the assigned partitions");
+    }
+    free(membership->partitions);
+    membership->partitions = partitions;
+    partitions_describe(consumer);
     membership->is_assignment_pending = false;
     membership->has_assignment = true;
     consumer->stat.assignments++;
     client_log(consumer->client->client, PYR_SEVERITY_INFO,
                "group '%s': assigned %" PRIu32 " partitions", client_group_name(membership->group),
                count);
-    for (uint32_t index = 0; index < count && membership->options.on_assigned; index++) {
-        membership->options.on_assigned(membership->options.ctx, assignments[index].topic,
-                                        assignments[index].number, assignments[index].offset);
+    if (membership->options.on_assigned) {
+        membership->options.on_assigned(membership->options.ctx, partitions, count);
     }
     return PYR_OK;
 }
@@ -123,7 +190,7 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer, struct pyr_error
 
     uint64_t now_ns = io_now_mono_ns(consumer->client->io);
     if (membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
-        membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
+        membership->commit_ns = now_ns + ((uint64_t)membership->options.commit_ms * NS_PER_MS);
         consumer_mark_processed(consumer);
         membership->is_commit_wanted = true;
     }
@@ -151,27 +218,41 @@ uint64_t consumer_group_due_ns(struct pyr_consumer *consumer)
 
 /* -- Joining and leaving -- */
 
-enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
-                                     const char *group,
-                                     const struct pyr_group_options *options,
-                                     struct pyr_error *reterr)
+static enum pyr_err check_join(const struct pyr_consumer *consumer,
+                               const char *group,
+                               const struct pyr_group_options *options,
+                               struct pyr_error *reterr)
+{
+    if (consumer->membership) {
+        return err_set(reterr, PYR_ERR_INVALID, "this consumer is already in a group");
+    }
+    if (!group || !options || options->topic_count == 0 ||
+        options->topic_count > CLIENT_GROUP_TOPICS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "joining a group needs a name, and 1 to %d topics",
+                       CLIENT_GROUP_TOPICS_MAX);
+    }
+    if ((uint32_t)options->assignor > PYR_ASSIGNOR_ROUND_ROBIN || options->commit_ms < PYR_OFF) {
+        return err_set(reterr, PYR_ERR_INVALID, "invalid value for assignor or commit_ms");
+    }
+    return RESERVED_CHECK(options, reterr);
+}
+
+enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
+                               const char *group,
+                               const struct pyr_group_options *options,
+                               struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
-    TRY(RESERVED_CHECK(options, reterr));
+    TRY(check_join(consumer, group, options, reterr));
 
-    if (consumer->membership || !group || options->topic_count == 0 ||
-        (uint32_t)options->assignor > PYR_ASSIGNOR_ROUND_ROBIN ||
-        options->start_offset < PYR_READ_FIRST) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s",
-                       consumer->membership ? "this consumer is already in a group"
-                                            : "joining a group needs a name, a topic, a valid "
-                                              "assignor and a valid start offset");
-    }
-    struct membership *membership = calloc(1, sizeof *membership);
+    struct membership *membership = calloc(1, sizeof *membership + options->topic_count);
     if (!membership) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }
     membership->options = *options;
+    if (options->commit_ms == 0) {
+        membership->options.commit_ms = CONSUMER_COMMIT_MS_DEFAULT;
+    }
     const struct client_group_options inner = {.name = group,
                                                .topics = options->topics,
                                                .topic_count = (uint32_t)options->topic_count,
@@ -195,39 +276,18 @@ enum pyr_err pyr_consumer_join_start(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
-enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
-                               const char *group,
-                               const struct pyr_group_options *options,
-                               struct pyr_error *reterr)
+static void membership_free(struct pyr_consumer *consumer)
 {
-    TRY(pyr_consumer_join_start(consumer, group, options, reterr));
-
-    enum pyr_err err = client_group_resolve(consumer->membership->group, reterr);
-    if (err != PYR_OK) {
-        consumer_group_close(consumer);
-        err_wrap(reterr, "group '%s'", group);
-    }
-    return err;
+    client_group_close(consumer->membership->group);
+    sources_remove(consumer, nullptr, PYR_PARTITION_ALL);
+    free(consumer->membership->partitions);
+    free(consumer->membership);
+    consumer->membership = nullptr;
 }
 
-bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer)
-{
-    return consumer->membership && consumer->membership->has_assignment;
-}
-
-void consumer_group_close(struct pyr_consumer *consumer)
-{
-    if (consumer->membership) {
-        client_group_close(consumer->membership->group);
-        sources_remove(consumer, nullptr, PYR_PARTITION_ALL);
-        free(consumer->membership);
-        consumer->membership = nullptr;
-    }
-}
-
-enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
-                                       int64_t timeout_ms,
-                                       struct pyr_error *reterr)
+enum pyr_err pyr_consumer_leave(struct pyr_consumer *consumer,
+                                int64_t timeout_ms,
+                                struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
     struct membership *membership = consumer->membership;
@@ -246,14 +306,29 @@ enum pyr_err pyr_consumer_leave_within(struct pyr_consumer *consumer,
     }
 
     enum pyr_err err = consumer_commit_result(consumer, reterr);
-    consumer_group_close(consumer);
+    membership_free(consumer);
     consumer_notify(consumer);
     return err;
 }
 
-void pyr_consumer_leave(struct pyr_consumer *consumer)
+enum pyr_err consumer_group_close(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    /* After a failed commit, the partitions' next owner rereads some records. */
-    enum pyr_err err = pyr_consumer_leave_within(consumer, -1, nullptr);
-    ASSERT(err != PYR_ERR_TIMEOUT);
+    struct membership *membership = consumer->membership;
+    if (!membership) {
+        return PYR_OK;
+    }
+    enum pyr_err err = pyr_consumer_leave(consumer, membership->is_leaving ? 0 : -1, reterr);
+    if (err != PYR_ERR_TIMEOUT) {
+        return err;
+    }
+
+    /* If only the request to leave is left, the group notices when the session expires. */
+    if (membership->is_committing || membership->has_assignment) {
+        err = err_set(reterr, PYR_ERR_OUTCOME_UNKNOWN,
+                      "the consumer was closed before its last commit had finished");
+    } else {
+        err = consumer_commit_result(consumer, reterr);
+    }
+    membership_free(consumer);
+    return err;
 }

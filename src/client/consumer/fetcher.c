@@ -198,8 +198,11 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
         /* The reader starts afresh at this position, so it needs none of the tombstones that
-         * compaction has already removed. Disable the check for missed tombstones. */
-        reader->cleaned_to = INT64_MAX;
+         * compaction has already removed. Disable the check for missed tombstones, except at the
+         * end of the log, where any that it finds were removed later. */
+        bool is_end =
+            (reader->position & ~(unsigned)CLIENT_POSITION_UNCOMMITTED) == CLIENT_POSITION_END;
+        reader->cleaned_to = is_end ? 1 : INT64_MAX;
         TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
     }
     return PYR_OK;
@@ -648,6 +651,11 @@ enum pyr_err client_reader_resolve(struct client_reader *reader,
                                    struct pyr_error *reterr)
 {
     return position_resolve(reader, deadline_of(reader, timeout_ms), reterr);
+}
+
+bool client_reader_is_resolved(const struct client_reader *reader)
+{
+    return !reader->is_resolving;
 }
 
 int64_t client_reader_offset(const struct client_reader *reader)

@@ -202,6 +202,9 @@ enum pyr_err client_reader_resolve(struct client_reader *reader,
                                    uint32_t timeout_ms,
                                    struct pyr_error *reterr);
 
+/** Return whether @reader has no pending client_reader_seek_position. */
+bool client_reader_is_resolved(const struct client_reader *reader);
+
 /** Return the offset of the next record. After client_reader_seek_position(), this stays the offset
  * from before the seek until the new offset has been looked up. */
 int64_t client_reader_offset(const struct client_reader *reader);

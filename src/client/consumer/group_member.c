@@ -24,6 +24,9 @@ static enum pyr_err groups_topic_create(struct client *client,
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create.name = bytes_of_text(OFFSETS_TOPIC)};
     enum pyr_err err = client_run(client, &route, &message, nullptr, reterr);
+    if (err == PYR_ERR_OUTCOME_UNKNOWN) { /* The caller's own change has not been sent. */
+        return err_recode(reterr, PYR_ERR_TIMEOUT);
+    }
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 

@@ -115,6 +115,9 @@ enum pyr_err client_group_step(struct client_group *group,
 /** Return the name of the group of the member @group. */
 const char *client_group_name(const struct client_group *group);
 
+/** Return the index of @name in the subscribed topics, or their count if it is none of them. */
+uint32_t client_group_topic_index(const struct client_group *group, struct bytes name);
+
 /** Return when the next client_group_step is due if no event comes first. */
 uint64_t client_group_due_ns(struct client_group *group);
 
@@ -147,7 +150,7 @@ bool client_group_is_committing(struct client_group *group);
  * Wait for the last commit that was started, and return its result.
  *
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
- * client_group_step handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown.
+ * client_group_step handles the rebalance.
  */
 enum pyr_err client_group_commit_wait(struct client_group *group, struct pyr_error *reterr);
 

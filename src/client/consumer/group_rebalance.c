@@ -118,7 +118,8 @@ static enum pyr_err create_finish(struct client_group *group, struct pyr_error *
     const struct pyr_error *error = &group->request.call.error;
 
     group->phase = GROUP_PHASE_RESOLVING;
-    return error->code == PYR_ERR_EXISTS ? PYR_OK : client_result(error, reterr);
+    bool may_exist = error->code == PYR_ERR_EXISTS || error->code == PYR_ERR_OUTCOME_UNKNOWN;
+    return may_exist ? PYR_OK : client_result(error, reterr);
 }
 
 /* -- Joining -- */
@@ -302,8 +303,7 @@ static enum pyr_err assignments_compute(struct client_group *group, struct pyr_e
 
 /* -- Syncing -- */
 
-/* Return the index of the subscribed topic @name, or topic_count if there is none. */
-static uint32_t topic_named(const struct client_group *group, struct bytes name)
+uint32_t client_group_topic_index(const struct client_group *group, struct bytes name)
 {
     uint32_t index = 0;
     while (index < group->options.topic_count &&
@@ -324,7 +324,7 @@ static uint32_t assignment_read(struct client_group *group,
     uint32_t count = 0;
     assignment_begin(&walk, assignment);
     while (subscription_part(&walk, &part)) {
-        uint32_t index = topic_named(group, part.topic);
+        uint32_t index = client_group_topic_index(group, part.topic);
         struct client_topic *topic =
             index < group->options.topic_count ? group->topics[index].topic : nullptr;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * State of a pyr_consumer, shared by consumer.c, poll.c, consumer_group.c and consumer_commit.c.
+ * State of a pyr_consumer, shared by consumer.c, assign.c, poll.c, consumer_group.c and
+ * consumer_commit.c.
  */
 #pragma once
 
@@ -28,6 +29,7 @@ struct source {
     struct position position;
     /* True once the start offset has been looked up and, if required, committed. */
     bool is_started;
+    bool is_awaited; /* pyr_consumer_assign has asked for that lookup, and has no result yet. */
     bool is_paused;
     /* The group's assignment of this partition; NULL if the application assigned it. */
     const struct client_assignment *assignment;
@@ -43,6 +45,16 @@ struct source {
     struct client_reader *reader;
 };
 
+/* A call of pyr_consumer_assign that waits for the metadata of its topic. */
+struct assign_request {
+    struct client_topic *topic;
+    int32_t partition;
+    struct position position;
+    bool is_paused;
+    struct client_topic_wait wait;
+    struct list_node node;
+};
+
 /* A consumer's state in its group. */
 struct membership {
     struct client_group *group;
@@ -53,6 +65,10 @@ struct membership {
     bool has_assignment;
     bool is_revoking; /* The revoked partitions wait for their last commit. */
     bool is_leaving;
+    /* The partitions of the last assignment, in its order. They outlive its revocation, so that the
+     * next assignment can take over their pauses. */
+    struct pyr_progress *partitions;
+    uint32_t partition_count;
 
     uint64_t commit_ns;      /* Time of the next auto-commit. */
     bool is_commit_wanted;   /* Each source's offset_to_commit is to be committed when possible. */
@@ -60,11 +76,17 @@ struct membership {
     bool is_commit_blocking; /* The application waits in a blocking commit. */
     struct pyr_error commit_result; /* The result of the last commit that ended. */
     struct pyr_error commit_error;  /* A permanent error that the next poll reports. */
+
+    /* For each subscribed topic: its newly assigned partitions start out paused. */
+    bool is_topic_paused[];
 };
 
 struct pyr_consumer {
     struct pyr_client *client;
+    struct api_handle handle;
     struct pyr_consumer_options options;
+    struct list requests;               /* The pending struct assign_request, oldest first. */
+    struct client_timer metadata_timer; /* Notifies the consumer when those may continue. */
     struct source *sources;
     uint32_t source_count;
     uint32_t source_capacity;
@@ -92,8 +114,8 @@ struct pyr_consumer {
     pthread_cond_t wakeup;
     uint64_t event_count; /* Counts responses and wakeups. */
     bool is_woken;
-    struct notifier poll_notifier;   /* See pyr_consumer_descriptor. */
-    struct notifier commit_notifier; /* See pyr_consumer_commit_descriptor. */
+    struct notifier poll_notifier; /* See pyr_consumer_descriptor. */
+    struct notifier wait_notifier; /* See pyr_consumer_wait_descriptor. */
 };
 
 /** Resolve @position to an offset in @partition. Errors are those of client_find_offset. */
@@ -130,6 +152,21 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
                         const struct position *position,
                         struct pyr_error *reterr);
 
+/** Return whether @source is @partition, or PYR_PARTITION_ALL, of the topic @name. */
+bool source_matches(const struct source *source, const char *name, int32_t partition);
+
+/** Return whether @position must be looked up, unlike an offset. */
+static inline bool position_needs_lookup(const struct position *position)
+{
+    return position->is_time || position->offset < 0;
+}
+
+/** Move the open reader of @source to its `position`. Does not wait. */
+void source_seek_reader(struct source *source);
+
+/** Return how far the consumer has come in @source. */
+struct pyr_progress source_progress(const struct source *source);
+
 /** Return whether the topic of @source was deleted and created again since its position was set. */
 bool source_is_recreated(const struct pyr_consumer *consumer, const struct source *source);
 
@@ -145,7 +182,35 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
  * the group has assigned. */
 void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t partition);
 
+/* -- Assignments by the application -- */
+
+/** Add the sources of the pending requests whose topics are known by now. Does not wait. A request
+ * that fails is dropped. */
+enum pyr_err assign_requests_advance(struct pyr_consumer *consumer, struct pyr_error *reterr);
+
+/** Drop the pending requests for @partition of the topic @name, or all if @name is NULL. */
+void assign_requests_drop(struct pyr_consumer *consumer, const char *name, int32_t partition);
+
+/** Pause or resume the partitions of the pending requests for @partition of the topic @name. */
+void assign_requests_pause(struct pyr_consumer *consumer,
+                           const char *name,
+                           int32_t partition,
+                           bool is_paused);
+
+/** Wait until the positions of all assignments are known. If @deadline_ns passes first, return
+ * PYR_ERR_TIMEOUT, and leave the rest of the wait to @notifier. */
+enum pyr_err assignments_wait(struct pyr_consumer *consumer,
+                              struct notifier *notifier,
+                              uint64_t deadline_ns,
+                              struct pyr_error *reterr);
+
 /* -- Groups -- */
+
+/** Remember across rebalances that @partition of the topic @name was paused or resumed. */
+void consumer_group_pause(struct membership *membership,
+                          const char *name,
+                          int32_t partition,
+                          bool is_paused);
 
 /**
  * Apply any change of the group assignment, and auto-commit if its interval has passed. Does not
@@ -162,8 +227,8 @@ uint64_t consumer_group_due_ns(struct pyr_consumer *consumer);
 /** Make the next commit include all processed records. */
 void consumer_mark_processed(struct pyr_consumer *consumer);
 
-/** Return the result of the last commit that has ended. A timeout becomes PYR_ERR_IO, because
- * PYR_ERR_TIMEOUT would tell the application to keep waiting. */
+/** Return the result of the last commit that has ended. It is never PYR_ERR_TIMEOUT, which would
+ * tell the application to keep waiting. */
 enum pyr_err consumer_commit_result(const struct pyr_consumer *consumer, struct pyr_error *reterr);
 
 /** Handle the result of the last commit, and start the next one if it is wanted. Return whether no
@@ -177,6 +242,6 @@ bool consumer_commits_advance(struct pyr_consumer *consumer);
 enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
                                                 struct source *source);
 
-/** Leave the group of @consumer, if it is in one. If it has begun to leave, stop waiting for
- * that. */
-void consumer_group_close(struct pyr_consumer *consumer);
+/** Leave the group of @consumer, if it is in one, and return the result of its last commit. If it
+ * has begun to leave, stop waiting for that. */
+enum pyr_err consumer_group_close(struct pyr_consumer *consumer, struct pyr_error *reterr);

@@ -25,7 +25,7 @@ void consumer_notify_locked(struct pyr_consumer *consumer)
     consumer->event_count++;
     (void)pthread_cond_signal(&consumer->wakeup);
     notifier_raise(&consumer->poll_notifier);
-    notifier_raise(&consumer->commit_notifier);
+    notifier_raise(&consumer->wait_notifier);
 }
 
 void consumer_notify(void *ctx)
@@ -110,11 +110,11 @@ enum pyr_err pyr_consumer_descriptor(struct pyr_consumer *consumer,
     return descriptor_open(consumer, &consumer->poll_notifier, ret_fd, reterr);
 }
 
-enum pyr_err pyr_consumer_commit_descriptor(struct pyr_consumer *consumer,
-                                            int *ret_fd,
-                                            struct pyr_error *reterr)
+enum pyr_err pyr_consumer_wait_descriptor(struct pyr_consumer *consumer,
+                                          int *ret_fd,
+                                          struct pyr_error *reterr)
 {
-    return descriptor_open(consumer, &consumer->commit_notifier, ret_fd, reterr);
+    return descriptor_open(consumer, &consumer->wait_notifier, ret_fd, reterr);
 }
 
 /* -- Polling -- */
@@ -226,7 +226,7 @@ static bool all_ends_reported(const struct pyr_consumer *consumer)
             return false;
         }
     }
-    return true;
+    return list_is_empty(&consumer->requests);
 }
 
 /* Resolve the start offset of @source. If a group starts at the log end or at a timestamp, commit
@@ -241,7 +241,11 @@ static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
     if (source->is_started) {
         return PYR_OK;
     }
+    if (!source->reader) {
+        TRY(source_open_reader(consumer, source, reterr));
+    }
     TRY(client_reader_resolve(source->reader, 0, reterr));
+    source->is_awaited = false;
     if (source->assignment && is_relative && !source_is_recreated(consumer, source)) {
         TRY(consumer_group_commit_start_offset(consumer, source));
     }
@@ -260,10 +264,12 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     struct pyr_batch batch = {.topic = client_topic_name(source->topic),
                               .partition = source->number};
 
-    if (!source->reader) {
-        TRY(source_open_reader(consumer, source, reterr));
-    }
+    /* A paused partition fixes its start too. If that is the end of the log, it would otherwise
+     * skip the records that arrive during the pause. */
     TRY(source_resolve_start(consumer, source, reterr));
+    if (source->is_paused) {
+        return PYR_ERR_TIMEOUT;
+    }
     int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
     if (client_reader_committed(source->reader) >= 0) {
@@ -337,10 +343,7 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
         struct source *source = &consumer->sources[index];
-        if (source->is_paused) {
-            continue;
-        }
-        if (is_end_pending) {
+        if (is_end_pending && !source->is_paused) {
             source->is_end_reported = false;
         }
         enum pyr_err err = source_poll(consumer, source, ret_batch, reterr);
@@ -363,7 +366,7 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
     if (consumer->membership && consumer->membership->is_leaving) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot poll while the consumer leaves its group; call "
-                       "pyr_consumer_leave_within until it has left");
+                       "pyr_consumer_leave until it has left");
     }
     TRY(headers_reserve(consumer, RECORD_HEADERS_MAX, reterr));
     if (!consumer->records) {
@@ -393,8 +396,10 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         bool is_woken = false;
         uint64_t events = events_read(consumer, &is_woken);
         if (is_woken) {
-            return err_set(reterr, PYR_ERR_CLOSED, "pyr_consumer_wake was called");
+            return err_set(reterr, PYR_ERR_CANCELED, "pyr_consumer_wake was called");
         }
+        TRY(client_check_aborted(consumer->client->client, reterr));
+        TRY(assign_requests_advance(consumer, reterr));
         enum pyr_err err = PYR_OK;
         if (consumer->membership) {
             err = consumer_group_step(consumer, reterr);

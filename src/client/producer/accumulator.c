@@ -29,12 +29,12 @@ static void batch_report(struct producer_batch *pending)
     struct pyr_producer *producer = queue->producer;
     const struct pyr_receipt *whole = &pending->append.receipt;
     struct pyr_receipt receipt = *whole;
-    const struct pyr_delivery delivery = {.receipt = receipt,
-                                          .error = pending->append.error,
-                                          .record_count =
-                                              (uint64_t)pending->batch.builder.record_count,
-                                          .record_first = pending->record_first,
-                                          .record_last = pending->record_last};
+    const struct producer_delivery delivery = {.receipt = receipt,
+                                               .error = pending->append.error,
+                                               .record_count =
+                                                   (uint64_t)pending->batch.builder.record_count,
+                                               .record_first = pending->record_first,
+                                               .record_last = pending->record_last};
     struct callback_thread self = {0};
     ASSERT(!pending->batch.frame);
 
@@ -82,7 +82,8 @@ static void announce_space(struct pyr_producer *producer)
 static void batch_free(struct producer_batch *pending)
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
-    ASSERT(producer->bytes >= pending->bytes);
+    const struct builder *builder = &pending->batch.builder;
+    ASSERT(producer->bytes >= sizeof *pending + builder->used);
 
     if (pending->previous) {
         pending->previous->next = pending->next;
@@ -94,7 +95,8 @@ static void batch_free(struct producer_batch *pending)
     } else {
         producer->last = pending->previous;
     }
-    producer->bytes -= pending->bytes;
+    producer->bytes -= sizeof *pending + builder->used;
+    producer->unused_bytes -= builder->capacity - builder->used;
     batch_count(pending);
     announce_space(producer);
     bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
@@ -158,11 +160,11 @@ static bool batch_send(struct producer_batch *pending)
     }
     if (queue->is_stopped || producer->is_canceled) {
         client_batch_drop(&batch);
-        err = err_set(&append->error, PYR_ERR_CLOSED,
+        err = err_set(&append->error, PYR_ERR_CANCELED,
                       "the producer has stopped appending to this partition");
     } else if (append->deadline_ns <= now_ns_of(producer)) {
         client_batch_drop(&batch);
-        err = err_set(&append->error, PYR_ERR_BUSY, "timed out in the send queue");
+        err = err_set(&append->error, PYR_ERR_TIMEOUT, "timed out in the send queue");
     } else {
         err = client_produce_start(queue->inner, &batch, append, &append->error);
     }
@@ -214,10 +216,17 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     struct producer_batch *pending = queue->first;
     ASSERT(!queue->first == !queue->last);
 
-    if (!pending || queue->in_flight >= producer->options.batches_max) {
+    if (!pending || is_lingering(pending)) {
         return nullptr;
     }
-    if (is_lingering(pending)) {
+    bool may_pipeline = producer->in_flight < PRODUCER_PIPELINED_MAX;
+    if (queue->in_flight >= (may_pipeline ? producer->options.batches_max : 1)) {
+        return nullptr;
+    }
+    if (producer->in_flight >= PRODUCER_IN_FLIGHT_MAX) {
+        if (!list_is_linked(&queue->node)) {
+            list_push_back(&producer->throttled, &queue->node);
+        }
         return nullptr;
     }
     pending->is_closed = true;
@@ -225,8 +234,10 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     queue->first = pending->queue_next;
     if (!queue->first) {
         queue->last = nullptr;
+        queue->last_bytes = pending->batch.builder.used;
     }
     queue->in_flight++;
+    producer->in_flight++;
     bool is_sticky = producer->options.partitioner != PYR_PARTITIONER_ROUND_ROBIN;
     if (is_sticky && producer->next_partition == queue->number) {
         producer->next_partition = (producer->next_partition + 1) % producer->partition_count;
@@ -270,9 +281,10 @@ static void batch_on_done(struct client_append *append)
     bool is_polled = producer->options.is_polled;
     ASSERT(pending->is_closed);
 
-    bool is_rejected = append->error.code != PYR_OK && append->error.code != PYR_ERR_TIMEOUT;
+    bool is_rejected =
+        append->error.code != PYR_OK && append->error.code != PYR_ERR_OUTCOME_UNKNOWN;
     if (is_rejected && producer->is_canceled) {
-        err_fill(&append->error, PYR_ERR_CLOSED, "the producer was canceled");
+        err_fill(&append->error, PYR_ERR_CANCELED, "the producer was canceled");
     }
     if (!is_polled) {
         batch_report(pending);
@@ -285,6 +297,11 @@ static void batch_on_done(struct client_append *append)
     }
     ASSERT(queue->in_flight > 0);
     queue->in_flight--;
+    producer->in_flight--;
+    while (producer->in_flight < PRODUCER_IN_FLIGHT_MAX && !list_is_empty(&producer->throttled)) {
+        queue_send_ready(
+            container_of(list_pop_front(&producer->throttled), struct partition_queue, node));
+    }
     queue_send_ready(queue);
     /* Free the batch last, because pyr_producer_close waits until no batch is left. */
     if (!is_polled) {
@@ -322,7 +339,7 @@ void accumulator_cancel(struct pyr_producer *producer)
 {
     requests_cancel(producer);
     accumulator_flush(producer);
-    announce_space(producer);
+    notifier_raise(&producer->notifier);
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
@@ -368,7 +385,7 @@ static void failures_complete(struct pyr_producer *producer)
  * call again. */
 static uint64_t linger_poll(struct pyr_producer *producer)
 {
-    uint64_t linger_ns = producer->options.linger_ms * (uint64_t)NS_PER_MS;
+    uint64_t linger_ns = (uint64_t)producer->options.linger_ms * NS_PER_MS;
     uint64_t now_ns = now_ns_of(producer);
     uint64_t due_ns = IO_TIME_NEVER;
 
@@ -440,9 +457,9 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
     const struct client_producer_options inner = {
         .partition = client_topic_partition(client, producer->topic, number),
         .acks = options->acks,
-        .is_plain = !options->is_idempotent,
-        .number = options->is_idempotent ? &producer->number : nullptr,
-        .token = options->token >= 0 ? &options->token : nullptr,
+        .is_plain = options->disables_idempotence,
+        .number = options->disables_idempotence ? nullptr : &producer->number,
+        .token = options->token > 0 ? &options->token : nullptr,
         .lane = number,
         .timeout_ms = options->timeout_ms};
     struct partition_queue *queue = calloc(1, sizeof *queue);
@@ -478,23 +495,77 @@ static enum pyr_err listeners_grow(struct producer_batch *pending, struct pyr_er
     return PYR_OK;
 }
 
+/* Return PYR_ERR_BUSY if @bytes more would exceed the memory limit. A record that is larger than
+ * the limit is accepted while nothing else is pending. */
+static enum pyr_err check_space(struct pyr_producer *producer,
+                                size_t bytes,
+                                struct pyr_error *reterr)
+{
+    uint64_t bytes_max = producer->options.memory_bytes_max;
+
+    producer->is_full = producer->bytes + bytes > bytes_max && producer->first;
+    if (producer->is_full) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "%" PRIu64 " bytes are buffered; the producer's limit is %" PRIu64,
+                       producer->bytes, bytes_max);
+    }
+    return PYR_OK;
+}
+
+/* Return the size of the buffer for a batch that has @bytes and may get more. Powers of two fill
+ * the transport's buffers. */
+static size_t capacity_for(const struct pyr_producer *producer, size_t bytes)
+{
+    size_t capacity = PRODUCER_BUFFER_BYTES_MIN;
+
+    while (capacity < bytes) {
+        capacity *= 2;
+    }
+    return MIN(capacity, producer->options.batch_bytes);
+}
+
+/* Return the size of the buffer for a new batch of @queue that starts with the records in @args. */
+static size_t first_capacity(const struct partition_queue *queue, const struct append_args *args)
+{
+    const struct pyr_producer *producer = queue->producer;
+    size_t bytes = args->bytes;
+
+    if (args->needs_own_batch) {
+        return bytes;
+    }
+    if (producer->unused_bytes < producer->options.memory_bytes_max / PRODUCER_UNUSED_PARTS) {
+        bytes = MAX(bytes, queue->last_bytes);
+    }
+    return MAX(args->bytes, capacity_for(producer, bytes));
+}
+
+/* Enlarge the buffer of the open batch @pending, if @bytes more need that. */
+static void batch_reserve(struct pyr_producer *producer,
+                          struct producer_batch *pending,
+                          size_t bytes)
+{
+    const struct builder *builder = &pending->batch.builder;
+    size_t capacity = builder->capacity;
+
+    if (builder->used + bytes > capacity && capacity < producer->options.batch_bytes) {
+        client_batch_grow(producer->client->client, &pending->batch,
+                          capacity_for(producer, builder->used + bytes));
+        producer->unused_bytes += builder->capacity - capacity;
+    }
+}
+
 /* Add a new batch with space for the records in @args to the end of @queue. The caller holds the
- * producer's lock. Returns PYR_ERR_BUSY if the producer's memory limit is reached. */
+ * producer's lock. Returns PYR_ERR_BUSY if a memory limit is reached. */
 static enum pyr_err batch_create(struct partition_queue *queue,
                                  const struct append_args *args,
                                  struct pyr_error *reterr)
 {
     struct pyr_producer *producer = queue->producer;
     const struct pyr_producer_options *options = &producer->options;
-    size_t capacity = args->needs_own_batch ? args->bytes : MAX(args->bytes, options->batch_bytes);
+    size_t capacity = first_capacity(queue, args);
     ASSERT(!queue->last || queue->last->is_closed);
 
-    producer->is_full = producer->first && producer->bytes + capacity > options->memory_bytes_max;
-    if (producer->is_full) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "%" PRIu64 " bytes are buffered; the producer's limit is %" PRIu64,
-                       producer->bytes, options->memory_bytes_max);
-    }
+    TRY(check_space(producer, sizeof(struct producer_batch) + args->bytes, reterr));
     struct producer_batch *pending = calloc(1, sizeof *pending);
     if (!pending) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a record batch");
@@ -511,22 +582,21 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     pending->partition_queue = queue;
     pending->number = ++producer->batches_created;
     pending->record_first = producer->counters.records_started + 1;
-    pending->bytes = capacity;
     pending->append.done = batch_on_done;
     pending->append.ctx = pending;
     pending->append.deadline_ns = args->deadline_ns;
-    pending->expected_end = args->expected_end;
-    pending->append.expected_end = args->expected_end >= 0 ? &pending->expected_end : nullptr;
+    pending->append.expected_end = args->expected_end;
     /* Linger for at most half of the remaining time, to leave time for delivery. */
     uint64_t now_ns = now_ns_of(producer);
     uint64_t half_ns = args->deadline_ns > now_ns ? (args->deadline_ns - now_ns) / 2 : 0;
     if (options->linger_ms > 0) {
-        pending->due_ns = now_ns + MIN(options->linger_ms * (uint64_t)NS_PER_MS, half_ns);
+        pending->due_ns = now_ns + MIN((uint64_t)options->linger_ms * NS_PER_MS, half_ns);
     }
     pending->previous = producer->last;
     *(producer->last ? &producer->last->next : &producer->first) = pending;
     producer->last = pending;
-    producer->bytes += capacity;
+    producer->bytes += sizeof *pending + BATCH_HEADER_BYTES;
+    producer->unused_bytes += capacity - BATCH_HEADER_BYTES;
     *(queue->last ? &queue->last->queue_next : &queue->first) = pending;
     queue->last = pending;
     return PYR_OK;
@@ -540,6 +610,7 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
     uint32_t first = (uint32_t)pending->batch.builder.record_count;
+    size_t used = pending->batch.builder.used;
     ASSERT(!pending->is_closed);
 
     if (args->listener.delivered) {
@@ -549,6 +620,8 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
         TRY(public_record_add(&pending->batch.builder, &args->records[index], args->now_ms,
                               reterr));
     }
+    producer->bytes += pending->batch.builder.used - used;
+    producer->unused_bytes -= pending->batch.builder.used - used;
     producer->counters.records_started += args->count;
     pending->record_last = producer->counters.records_started;
     if (args->listener.delivered) {
@@ -572,9 +645,12 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
                                       const struct append_args *args,
                                       struct pyr_error *reterr)
 {
+    struct pyr_producer *producer = queue->producer;
     struct producer_batch *pending = queue->last;
 
     if (pending && !pending->is_closed && !args->needs_own_batch) {
+        TRY(check_space(producer, args->bytes, reterr));
+        batch_reserve(producer, pending, args->bytes);
         enum pyr_err err = batch_add_records(pending, args, reterr);
         if (err != PYR_ERR_TOO_LARGE) {
             return err;
@@ -582,12 +658,12 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
     }
     if (pending) {
         pending->is_closed = true;
+        queue->last_bytes = pending->batch.builder.used;
     }
     TRY(batch_create(queue, args, reterr));
     pending = queue->last;
     ASSERT(pending);
     TRY(batch_add_records(pending, args, reterr));
-    struct pyr_producer *producer = queue->producer;
     if (is_lingering(pending)) {
         client_timer_start(producer->client->client, &producer->timer, pending->due_ns);
     }
@@ -599,7 +675,7 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
                                 struct pyr_error *reterr)
 {
     if (producer->is_canceled) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the producer was canceled");
+        return err_set(reterr, PYR_ERR_CANCELED, "the producer was canceled");
     }
     uint32_t number = choose_partition(producer, append_args);
     ASSERT(number < producer->queue_count);

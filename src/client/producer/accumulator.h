@@ -21,8 +21,11 @@
  *   PRO-2  the batches of a partition are sent in the order in which they were created
  *
  * Thread-safe. The producer's lock is taken before the locks in partition_producer.c and client.c,
- * and is never held during callbacks. Memory is bounded by options.memory_bytes_max, plus one entry
- * per callback.
+ * and is never held during callbacks.
+ *
+ * options.memory_bytes_max limits the bytes that batches hold, plus their descriptions. A buffer
+ * grows with its batch, so the unused space is bounded too (see PRODUCER_BUFFER_BYTES_MIN). Each
+ * callback takes one more entry.
  */
 #pragma once
 
@@ -31,6 +34,7 @@
 
 #include "client/api.h"
 #include "client/internal.h"
+#include "client/producer/bulk.h"
 #include "client/producer/partition_producer.h"
 #include "io/notifier.h"
 
@@ -51,12 +55,10 @@ struct producer_batch {
     struct partition_queue *partition_queue;
     uint64_t number; /* Creation order within the producer. */
     uint64_t due_ns; /* When its linger time expires; 0: it does not linger. */
-    uint64_t bytes;  /* Buffer capacity. */
     /* The number of the batch's first record. A producer numbers the records that it accepts,
      * starting at 1. */
     uint64_t record_first;
     uint64_t record_last;
-    int64_t expected_end;
     bool is_closed;   /* Accepts no more records. */
     bool is_dequeued; /* It has left its partition's queue in order to be sent. */
     /* The batch has records without a delivery callback, so a producer flush must report its
@@ -77,7 +79,9 @@ struct partition_queue {
     struct pyr_producer *producer;
     struct client_producer *inner;
     uint32_t number;
-    uint32_t in_flight; /* Batches in flight. */
+    uint32_t in_flight;    /* Batches in flight. */
+    size_t last_bytes;     /* The size of the batch that was closed last. */
+    struct list_node node; /* In the producer's list `throttled`. */
     /* The number of the batch that a thread is sending from this queue; 0: none. */
     uint64_t sending_number;
     /* The application's observer callback has returned false, so the remaining batches of this
@@ -109,8 +113,9 @@ struct opening {
 struct pyr_producer {
     struct pyr_client *client;
     struct client_topic *topic;
-    struct pyr_producer_options options;
-    pyr_observer_fn *observer;
+    struct api_handle handle;
+    struct pyr_producer_options options; /* With the defaults filled in, and 0 for no linger. */
+    producer_observer_fn *observer;
     void *observer_ctx;
     struct client_producer_id number;
     /* Last known partition count of the topic; 0: the producer is not open yet. */
@@ -126,14 +131,17 @@ struct pyr_producer {
     struct opening opening;
     struct pyr_producer_stats counters; /* The fields that pyr_producer_stat does not compute. */
     uint64_t batches_created;
-    uint64_t bytes;               /* Total capacity of all pending batches. */
+    uint64_t bytes;        /* The part of `memory_bytes_max` that the pending batches occupy. */
+    uint64_t unused_bytes; /* The free space in their buffers. */
+    uint32_t in_flight;    /* Batches in flight, in all partitions. */
+    struct list throttled; /* The queues that wait because of PRODUCER_IN_FLIGHT_MAX. */
     struct producer_batch *first; /* Oldest pending batch. */
     struct producer_batch *last;
     struct list failed;    /* Batches that could not be sent, and that the timer will complete. */
     struct list completed; /* The batches of a polled producer that wait to be reported. */
     struct notifier notifier; /* Open only in a polled producer. */
     bool wants_space; /* An append was refused, and the notifier has not announced space since. */
-    bool is_full;     /* The last attempt to create a batch has hit `memory_bytes_max`. */
+    bool is_full;     /* The last append has hit `memory_bytes_max`. */
     /* The first error since the last flush that affected records without a delivery callback. The
      * next flush reports it. */
     struct pyr_error first_error;
@@ -148,7 +156,7 @@ struct append_args {
     size_t count;
     size_t bytes; /* Upper bound on the encoded batch size. */
     int32_t partition;
-    int64_t expected_end;
+    const int64_t *expected_end; /* NULL, or valid until the batch is reported. */
     bool needs_own_batch; /* These records must not share a batch with those of other appends. */
     bool is_blocking;     /* The caller blocks, so do not linger. */
     struct listener listener;

@@ -60,7 +60,7 @@ static void opening_check_topic(struct pyr_producer *producer)
     if (err == PYR_OK && !opening->wait.is_over) {
         return;
     }
-    if (err == PYR_OK && producer->options.is_idempotent) {
+    if (err == PYR_OK && !producer->options.disables_idempotence) {
         opening_request_id(producer);
     } else {
         opening_end(producer, err);
@@ -95,7 +95,7 @@ void opening_cancel(struct pyr_producer *producer)
         client_call_cancel(producer->client->client, &opening->call);
     } else if (opening->state == OPENING_TOPIC) {
         opening_end(producer,
-                    err_set(&opening->error, PYR_ERR_CLOSED, "the producer was canceled"));
+                    err_set(&opening->error, PYR_ERR_CANCELED, "the producer was canceled"));
     }
 }
 

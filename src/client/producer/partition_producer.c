@@ -50,6 +50,18 @@ enum pyr_err client_batch_begin(struct client *client,
     return PYR_OK;
 }
 
+void client_batch_grow(struct client *client, struct client_batch *batch, size_t bytes)
+{
+    struct bytes_mut payload;
+    struct transport_buffer *frame = client_frame_acquire(client, WIRE_PRODUCE, bytes, &payload);
+
+    if (frame) {
+        builder_move(&batch->builder, payload);
+        transport_buffer_release(batch->frame);
+        batch->frame = frame;
+    }
+}
+
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,
                            struct adaptive *adaptive)

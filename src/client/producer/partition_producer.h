@@ -108,6 +108,9 @@ enum pyr_err client_batch_begin(struct client *client,
                                 struct client_batch *ret_batch,
                                 struct pyr_error *reterr);
 
+/** Move @batch into a larger buffer of @bytes. Leave it as it is at the client's memory limit. */
+void client_batch_grow(struct client *client, struct client_batch *batch, size_t bytes);
+
 /** Compress @batch into a new buffer. Do nothing if memory is short, or if @adaptive, the
  * compression statistics of earlier batches, suggests that it is not worthwhile. No records may be
  * added afterward. */

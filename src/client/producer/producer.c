@@ -11,18 +11,34 @@
 #include "client/producer/accumulator.h"
 #include "record/public_record.h"
 
-void pyr_producer_options_init(struct pyr_producer_options *options)
-{
-    *options = (struct pyr_producer_options){.is_idempotent = true,
-                                             .linger_ms = PRODUCER_LINGER_MS_DEFAULT,
-                                             .batch_bytes = PRODUCER_BATCH_BYTES_DEFAULT,
-                                             .batch_records = PRODUCER_BATCH_RECORDS_DEFAULT,
-                                             .batches_max = PRODUCER_BATCHES_MAX_DEFAULT,
-                                             .memory_bytes_max = PRODUCER_MEMORY_BYTES_DEFAULT,
-                                             .token = -1};
-}
-
 /* -- Opening and closing -- */
+
+static struct pyr_producer_options options_with_defaults(const struct pyr_producer_options *given)
+{
+    struct pyr_producer_options options = given ? *given : (struct pyr_producer_options){0};
+
+    if (options.linger_ms == 0) {
+        options.linger_ms = PRODUCER_LINGER_MS_DEFAULT;
+    } else if (options.linger_ms == PYR_OFF) {
+        options.linger_ms = 0;
+    }
+    if (options.batch_bytes == 0) {
+        options.batch_bytes = PRODUCER_BATCH_BYTES_DEFAULT;
+    }
+    if (options.batch_records == 0) {
+        options.batch_records = PRODUCER_BATCH_RECORDS_DEFAULT;
+    }
+    if (options.batches_max == 0) {
+        options.batches_max = PRODUCER_BATCHES_MAX_DEFAULT;
+    }
+    if (options.memory_bytes_max == 0) {
+        options.memory_bytes_max = PRODUCER_MEMORY_BYTES_DEFAULT;
+    }
+    if (options.acks == PYR_ACKS_NONE) {
+        options.disables_idempotence = true; /* Without acknowledgements there are no retries. */
+    }
+    return options;
+}
 
 static enum pyr_err options_check(const struct pyr_producer_options *options,
                                   struct pyr_error *reterr)
@@ -38,8 +54,9 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
         return err_set(reterr, PYR_ERR_INVALID, "batch_bytes: %u is not between %d and %lld",
                        options->batch_bytes, BATCH_HEADER_BYTES + 1, (long long)BATCH_BYTES_MAX);
     }
-    if (options->batch_records == 0 || options->batches_max == 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "batch_records and batches_max must be at least 1");
+    if (options->linger_ms < 0 || options->token < 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "token must not be negative, and linger_ms only if it is PYR_OFF");
     }
     return PYR_OK;
 }
@@ -49,6 +66,7 @@ static void producer_free(struct pyr_producer *producer)
 {
     ASSERT(!producer->first);
 
+    api_handle_remove(producer->client, &producer->handle);
     client_timer_stop(producer->client->client, &producer->opening.timer);
     client_timer_stop(producer->client->client, &producer->timer);
     notifier_close(&producer->notifier);
@@ -65,6 +83,11 @@ static void producer_free(struct pyr_producer *producer)
     free(producer);
 }
 
+static void producer_on_cancel(void *ctx)
+{
+    pyr_producer_cancel(ctx);
+}
+
 /* Start opening @producer for the topic @name. Wait for the result unless it is polled. */
 static enum pyr_err producer_init(struct pyr_producer *producer,
                                   const char *name,
@@ -76,6 +99,13 @@ static enum pyr_err producer_init(struct pyr_producer *producer,
     if (is_polled) {
         TRY(notifier_open(&producer->notifier, &fd, reterr));
     }
+    producer->opening.state = OPENING_FAILED; /* There is no attempt to cancel yet. */
+    producer->handle = (struct api_handle){.kind = "producer for topic",
+                                           .name = producer->topic->name,
+                                           .on_cancel = producer_on_cancel,
+                                           .ctx = producer};
+    api_handle_add(producer->client, &producer->handle);
+    TRY(client_check_aborted(producer->client->client, reterr));
 
     (void)pthread_mutex_lock(&producer->lock);
     opening_start(producer);
@@ -93,19 +123,15 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
                                struct pyr_producer **ret_producer,
                                struct pyr_error *reterr)
 {
-    struct pyr_producer_options defaults;
-    pyr_producer_options_init(&defaults);
-    const struct pyr_producer_options *given = options ? options : &defaults;
+    const struct pyr_producer_options given = options_with_defaults(options);
     TRY(api_check_fork(client, reterr));
-    TRY(options_check(given, reterr));
+    TRY(options_check(&given, reterr));
     struct pyr_producer *producer = calloc(1, sizeof *producer);
     if (!producer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
     producer->client = client;
-    producer->options = *given;
-    /* Without acknowledgements there are no retries. */
-    producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
+    producer->options = given;
     producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
     producer->opening.timer = (struct client_timer){.run = opening_on_timer, .ctx = producer};
     (void)pthread_mutex_init(&producer->lock, nullptr);
@@ -147,10 +173,29 @@ static uint64_t producer_drain(struct pyr_producer *producer, uint64_t deadline_
     return left;
 }
 
-void pyr_producer_close(struct pyr_producer *producer)
+/* Return and forget the first error of the records without a callback. The caller holds the
+ * lock. */
+static enum pyr_err take_first_error(struct pyr_producer *producer, struct pyr_error *reterr)
 {
-    if (!producer || api_check_fork(producer->client, nullptr) != PYR_OK) {
-        return;
+    enum pyr_err err = client_result(&producer->first_error, reterr);
+
+    producer->first_error.code = PYR_OK;
+    if (err_can_retry(err)) {
+        /* A repeated flush would succeed, although the records are lost. */
+        err_wrap(reterr, "some records were not appended");
+        return err_recode(reterr, PYR_ERR_OUTCOME_UNKNOWN);
+    }
+    return err;
+}
+
+enum pyr_err pyr_producer_close(struct pyr_producer *producer, struct pyr_error *reterr)
+{
+    if (!producer) {
+        return PYR_OK;
+    }
+    TRY(api_check_fork(producer->client, reterr));
+    if (api_is_in_callback(producer->client)) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot close a producer from a delivery callback");
     }
     (void)pthread_mutex_lock(&producer->lock);
     opening_cancel(producer);
@@ -161,9 +206,11 @@ void pyr_producer_close(struct pyr_producer *producer)
             (void)client_cond_wait(&producer->ended, &producer->lock, IO_TIME_NEVER);
         }
     }
+    enum pyr_err err = take_first_error(producer, reterr);
     (void)pthread_mutex_unlock(&producer->lock);
-    ASSERT(producer->bytes == 0);
+    ASSERT(producer->bytes == 0 && producer->unused_bytes == 0);
     producer_free(producer);
+    return err;
 }
 
 void pyr_producer_cancel(struct pyr_producer *producer)
@@ -197,7 +244,7 @@ void pyr_producer_stat(struct pyr_producer *producer, struct pyr_producer_stats 
     *ret_stat = stat;
 }
 
-void pyr_producer_observe(struct pyr_producer *producer, pyr_observer_fn *observer, void *ctx)
+void producer_observe(struct pyr_producer *producer, producer_observer_fn *observer, void *ctx)
 {
     producer->observer = observer;
     producer->observer_ctx = ctx;
@@ -223,7 +270,7 @@ static enum pyr_err check_open(const struct pyr_producer *producer, struct pyr_e
         return PYR_OK;
     }
     if (producer->is_canceled) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the producer was canceled");
+        return err_set(reterr, PYR_ERR_CANCELED, "the producer was canceled");
     }
     return err_set(reterr, PYR_ERR_BUSY,
                    "the producer for topic '%s' is still opening; retry after pyr_producer_poll",
@@ -356,27 +403,32 @@ enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                  struct pyr_receipt *ret_receipt,
                                  struct pyr_error *reterr)
 {
-    struct append_args given = {.records = record,
-                                .count = 1,
-                                .partition = partition,
-                                .expected_end = PYR_END_ANY};
+    struct append_args given = {.records = record, .count = 1, .partition = partition};
 
     return append_and_wait(producer, &given, ret_receipt, reterr);
 }
 
-enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
-                                    const struct pyr_append *append,
-                                    struct pyr_receipt *ret_receipt,
-                                    struct pyr_error *reterr)
+enum pyr_err pyr_producer_append_batch(struct pyr_producer *producer,
+                                       int32_t partition,
+                                       const struct pyr_append *append,
+                                       struct pyr_receipt *ret_receipt,
+                                       struct pyr_error *reterr)
 {
     struct append_args given = {.records = append->records,
                                 .count = append->record_count,
-                                .partition = append->partition,
-                                .expected_end = append->expected_end,
+                                .partition = partition,
                                 .needs_own_batch = true};
 
-    if (append->expected_end < PYR_END_ANY) {
+    TRY(RESERVED_CHECK(append, reterr));
+    if (append->expected_end < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 " is negative",
+                       append->expected_end);
+    }
+    if (append->has_expected_end) {
+        given.expected_end = &append->expected_end;
+    } else if (append->expected_end != 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "expected_end is %" PRId64 ", so has_expected_end must be set too",
                        append->expected_end);
     }
     return append_and_wait(producer, &given, ret_receipt, reterr);
@@ -392,20 +444,19 @@ enum pyr_err pyr_producer_start(struct pyr_producer *producer,
     struct append_args given = {.records = record,
                                 .count = 1,
                                 .partition = partition,
-                                .expected_end = PYR_END_ANY,
                                 .listener = {.delivered = delivered, .ctx = ctx}};
 
     TRY(append_begin(producer, &given, reterr));
     return append_enqueue(producer, &given, reterr);
 }
 
-enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
-                                     int32_t partition,
-                                     const struct pyr_record *records,
-                                     size_t count,
-                                     struct pyr_error *reterr)
+enum pyr_err producer_start_many(struct pyr_producer *producer,
+                                 int32_t partition,
+                                 const struct pyr_record *records,
+                                 size_t count,
+                                 struct pyr_error *reterr)
 {
-    struct append_args given = {.count = 1, .expected_end = PYR_END_ANY};
+    struct append_args given = {.count = 1};
 
     TRY(append_begin(producer, &given, reterr));
     for (size_t index = 0; index < count; index++) {
@@ -416,10 +467,9 @@ enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
-                                       int64_t timeout_ms,
-                                       uint64_t *ret_left,
-                                       struct pyr_error *reterr)
+enum pyr_err pyr_producer_flush(struct pyr_producer *producer,
+                                int64_t timeout_ms,
+                                struct pyr_error *reterr)
 {
     TRY(api_check_fork(producer->client, reterr));
     if (api_is_in_callback(producer->client)) {
@@ -435,19 +485,10 @@ enum pyr_err pyr_producer_flush_within(struct pyr_producer *producer,
                       "%" PRIu64 " records for topic '%s' are still pending after %" PRId64 " ms",
                       left, producer->topic->name, timeout_ms);
     } else {
-        err = client_result(&producer->first_error, reterr);
-        producer->first_error.code = PYR_OK;
+        err = take_first_error(producer, reterr);
     }
     (void)pthread_mutex_unlock(&producer->lock);
-    if (ret_left) {
-        *ret_left = left;
-    }
     return err;
-}
-
-enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
-{
-    return pyr_producer_flush_within(producer, -1, nullptr, reterr);
 }
 
 /* -- In an event loop -- */
@@ -465,6 +506,18 @@ enum pyr_err pyr_producer_descriptor(struct pyr_producer *producer,
     return PYR_OK;
 }
 
+/* Return whether @producer was canceled, and has reported all of its records. */
+static bool is_finished(struct pyr_producer *producer)
+{
+    if (!producer->is_canceled) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&producer->lock);
+    bool has_batches = producer->first != nullptr;
+    (void)pthread_mutex_unlock(&producer->lock);
+    return !has_batches;
+}
+
 enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
                                int64_t timeout_ms,
                                struct pyr_error *reterr)
@@ -476,7 +529,7 @@ enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
     if (api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot poll a producer from a delivery callback");
     }
-    if (timeout_ms != 0) {
+    if (timeout_ms != 0 && !is_finished(producer)) {
         (void)poll(&descriptor, 1, timeout_ms < 0 ? -1 : (int)MIN(timeout_ms, INT32_MAX));
     }
     (void)pthread_mutex_lock(&producer->lock);
@@ -487,6 +540,9 @@ enum pyr_err pyr_producer_poll(struct pyr_producer *producer,
     }
     accumulator_report(producer);
     (void)pthread_mutex_unlock(&producer->lock);
+    if (is_finished(producer)) {
+        return err_set(reterr, PYR_ERR_CANCELED, "the producer was canceled");
+    }
     return err;
 }
 
@@ -497,7 +553,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                 struct pyr_error *reterr)
 {
     TRY(api_check_fork(producer->client, reterr));
-    if (producer->options.token < 0) {
+    if (producer->options.token == 0) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot fence: this producer has no token");
     }
     TRY(check_open(producer, reterr));

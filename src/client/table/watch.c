@@ -149,7 +149,7 @@ static enum pyr_err partition_start(struct served_watch *watch,
     int64_t start = state->snapshot.start;
     watch->consumer->needs_tombstones = start != PYR_READ_FIRST;
     TRY(pyr_consumer_assign(watch->consumer, client_topic_name(watch->table->topic),
-                            (int32_t)partition, start, reterr));
+                            (int32_t)partition, start, -1, reterr));
     state->epoch = -1;
     bool has_open_transactions = start < state->snapshot.end;
     if (has_open_transactions) {
@@ -180,9 +180,7 @@ enum pyr_err served_watch_open(struct served_table *table,
     watch->table = table;
     watch->positions = positions;
     watch->held_bytes_left = CLIENT_WATCH_BYTES_MAX;
-    struct pyr_consumer_options options;
-    pyr_consumer_options_init(&options);
-    options.level = table->level;
+    struct pyr_consumer_options options = {.level = table->level};
     enum pyr_err err = pyr_consumer_open(table->client, &options, &watch->consumer, reterr);
     for (uint32_t index = 0; index < table->partition_count && err == PYR_OK; index++) {
         if (positions[index] == PYR_READ_END) {
@@ -225,7 +223,7 @@ void served_watch_close(struct served_watch *watch)
             (void)check_wait(watch, IO_TIME_NEVER);
             client_call_release(watch->table->client->client, &watch->check);
         }
-        pyr_consumer_close(watch->consumer);
+        IGNORE_ERROR(pyr_consumer_close(watch->consumer, nullptr), "it has nothing to commit");
         for (uint32_t index = 0; index < watch->table->partition_count; index++) {
             held_deinit(&watch->partitions[index].held, watch->table->client->io);
         }

@@ -39,11 +39,6 @@ static enum pyr_err session_take(struct pyr_client *client,
     struct client_producer_id id = {0};
     enum pyr_err err = client_producer_id_request(client->client, 0, &id, reterr);
     *ret_session = (struct table_session){.log = log, .producer = id.producer, .epoch = id.epoch};
-    /* Report PYR_ERR_BUSY, because PYR_ERR_TIMEOUT would mean that the write may have taken effect,
-     * but it has not been sent (CLI-2). */
-    if (err == PYR_ERR_TIMEOUT) {
-        return err_recode(reterr, PYR_ERR_BUSY);
-    }
     return err;
 }
 

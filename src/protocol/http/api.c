@@ -43,10 +43,7 @@ enum pyr_err http_api_open_client(const struct http_api *api,
                                   struct pyr_client **ret_client,
                                   struct pyr_error *reterr)
 {
-    struct pyr_client_options options;
-    pyr_client_options_init(&options);
-    options.name = "http";
-    options.timeout_ms = TIMEOUT_MS;
+    struct pyr_client_options options = {.name = "http", .timeout_ms = TIMEOUT_MS};
     /* Without a login, the client would have the permissions of the node's certificate. */
     ASSERT(!api->needs_login || login->password || login->token);
     const struct api_client_setup setup = {api->io, api->client_address, login, api->tls};
@@ -94,7 +91,7 @@ void http_api_stop(struct http_api *api)
 
 void http_api_close(struct http_api *api)
 {
-    pyr_client_close(api->client);
+    api_client_close(api->client);
 }
 
 /* -- The cluster -- */

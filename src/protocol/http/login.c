@@ -248,7 +248,7 @@ static void *sweeper_run(void *ctx)
         charge_login(logins, victim, -CLIENT_BYTES);
         *victim = (struct http_login){.state = LOGIN_FREE};
         (void)pthread_mutex_unlock(&logins->lock);
-        pyr_client_close(client);
+        api_client_close(client);
         (void)pthread_mutex_lock(&logins->lock);
     }
     (void)pthread_mutex_unlock(&logins->lock);
@@ -292,7 +292,7 @@ static enum pyr_err login_try(struct http_logins *logins,
         err = http_api_open_client(logins->options.api, credentials, &login->client, &login->error);
     }
     (void)pthread_mutex_unlock(&logins->lock);
-    pyr_client_close(rejected);
+    api_client_close(rejected);
     if (err == PYR_OK) {
         err = ask_cluster(request, user, &login->error);
     }
@@ -675,7 +675,7 @@ void http_logins_close(struct http_logins *logins)
     (void)pthread_join(logins->sweeper, nullptr);
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         charge_login(logins, &logins->logins[index], -CLIENT_BYTES);
-        pyr_client_close(logins->logins[index].client);
+        api_client_close(logins->logins[index].client);
     }
     (void)pthread_cond_destroy(&logins->changed);
     (void)pthread_mutex_destroy(&logins->lock);

@@ -122,21 +122,21 @@ void records_put_receipt(FILE *out,
 }
 
 static enum pyr_err append_records(struct http_request *request,
+                                   int32_t partition,
                                    const struct pyr_append *append,
                                    struct client_topic **ret_topic,
                                    struct pyr_error *reterr)
 {
     struct pyr_producer *producer = nullptr;
     struct pyr_receipt receipt = {.offset = 0};
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
+    struct pyr_producer_options options = {0};
     /* A producer ID for each request would displace those of real producers from the partition. */
-    options.is_idempotent = false;
+    options.disables_idempotence = true;
     TRY(body_finish(request->state, reterr));
     TRY(topic_open(request, ret_topic, reterr));
     TRY(pyr_producer_open(request->client, request->args[0], &options, &producer, reterr));
-    enum pyr_err err = pyr_producer_append_if(producer, append, &receipt, reterr);
-    pyr_producer_close(producer);
+    enum pyr_err err = pyr_producer_append_batch(producer, partition, append, &receipt, reterr);
+    IGNORE_ERROR(pyr_producer_close(producer, nullptr), "no record is pending");
     records_put_receipt(request->out, request->args[0], &receipt,
                         receipt.offset_end - receipt.offset);
     return err;
@@ -147,9 +147,11 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     cJSON *body = request->state;
     struct upload upload = {.decoder = nullptr};
     struct pyr_append append = {.records = nullptr};
-    append.partition =
+    int32_t partition =
         (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
-    append.expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
+    int64_t expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
+    append.has_expected_end = expected_end >= 0;
+    append.expected_end = MAX(expected_end, 0);
     const cJSON *records = body_take(body, "records", cJSON_Array, reterr);
     cJSON *first = records ? records->child : body;
     upload.decoder = http_take_schemas(request, body, true, reterr);
@@ -163,7 +165,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     append.records = upload.records;
     append.record_count = upload.record_count;
     struct client_topic *topic = nullptr;
-    enum pyr_err err = append_records(request, &append, &topic, reterr);
+    enum pyr_err err = append_records(request, partition, &append, &topic, reterr);
     client_topic_close(request->client->client, topic);
     free(upload.headers);
     free(upload.records);
@@ -253,7 +255,7 @@ size_t records_put_record(struct json *json,
 
 static void consumer_release(void *state)
 {
-    pyr_consumer_close(state);
+    IGNORE_ERROR(pyr_consumer_close(state, nullptr), "it has nothing to commit");
 }
 
 /* Assign partition @number of @topic at the position that the query gives, or else at @offset. */
@@ -281,7 +283,7 @@ static enum pyr_err consumer_seek(struct http_request *request,
                                reterr));
         offset = MAX(end + offset, 0);
     }
-    return pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
+    return pyr_consumer_assign(request->state, request->args[0], number, offset, -1, reterr);
 }
 
 static enum pyr_err consumer_open(struct http_request *request,
@@ -302,9 +304,8 @@ static enum pyr_err consumer_open(struct http_request *request,
             "a tail can follow %d partitions; choose one with ?partition=", TAIL_PARTITIONS_MAX);
     }
     range.max = partition ? range.min : range.max;
-    struct pyr_consumer_options options;
-    pyr_consumer_options_init(&options);
-    options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : options.fetch_bytes;
+    struct pyr_consumer_options options = {0};
+    options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : 0;
     const char *uncommitted = http_query(request, "uncommitted");
     options.reads_uncommitted = uncommitted && strcmp(uncommitted, "true") == 0;
     if (uncommitted && !options.reads_uncommitted && strcmp(uncommitted, "false") != 0) {
@@ -422,7 +423,7 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     json_put_bool(&json, "is_end", batch.is_end);
     json_finish(&json);
     /* Give the fetched batches back now: the client may take long to read the response. */
-    pyr_consumer_close(request->state);
+    IGNORE_ERROR(pyr_consumer_close(request->state, nullptr), "it has nothing to commit");
     request->state = nullptr;
     if (err != PYR_OK || batch.topic) {
         return err;

@@ -227,11 +227,26 @@ bool http_sleep(const struct http_request *request, uint32_t ms)
     }
 }
 
+/* Return the code that the HTTP API has for @err. It makes fewer distinctions than the library. */
+static enum pyr_err http_code_of(enum pyr_err err)
+{
+    switch ((uint32_t)err) {
+    case PYR_ERR_OUTCOME_UNKNOWN:
+        return PYR_ERR_TIMEOUT;
+    case PYR_ERR_UNREACHABLE:
+        return PYR_ERR_IO;
+    case PYR_ERR_CANCELED:
+        return PYR_ERR_CLOSED;
+    default:
+        return err;
+    }
+}
+
 void http_put_error(FILE *out, const struct pyr_error *error)
 {
     char buffer[32];
     struct strbuf code = strbuf_of(buffer, sizeof buffer);
-    for (const char *at = err_name(error->code) + strlen("PYR_ERR_"); *at; at++) {
+    for (const char *at = err_name(http_code_of(error->code)) + strlen("PYR_ERR_"); *at; at++) {
         strbuf_format(&code, "%c", *at == '_' ? '_' : *at - 'A' + 'a');
     }
     struct json json = json_start(out);
@@ -249,6 +264,7 @@ unsigned route_status_of(enum pyr_err err)
         [PYR_ERR_TOO_LARGE] = 413, [PYR_ERR_IO] = 502,          [PYR_ERR_CLOSED] = 503,
         [PYR_ERR_TIMEOUT] = 504,   [PYR_ERR_DISK_FULL] = 507,   [PYR_ERR_UNAUTHENTICATED] = 401,
         [PYR_ERR_DENIED] = 403};
+    err = http_code_of(err);
     if ((size_t)err < COUNT_OF(statuses) && statuses[err] != 0) {
         return statuses[err];
     }

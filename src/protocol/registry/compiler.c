@@ -102,5 +102,5 @@ void registry_close(struct registry *registry)
         (void)pthread_join(registry->thread, nullptr);
         (void)sem_destroy(&registry->wakeup);
     }
-    pyr_client_close(registry->client);
+    api_client_close(registry->client);
 }

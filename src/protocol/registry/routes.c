@@ -232,10 +232,9 @@ static enum pyr_err open_client(struct registry *registry,
     struct http_api *api = registry->api;
     const struct api_client_setup setup = {api->io, api->client_address, &(struct client_login){0},
                                            api->tls};
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     enum pyr_err err = PYR_OK;
 
-    pyr_client_options_init(&options);
     options.name = "schema-registry";
     options.timeout_ms = CLIENT_TIMEOUT_MS;
     (void)pthread_mutex_lock(&api->lock);

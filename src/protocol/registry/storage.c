@@ -169,7 +169,7 @@ static void audit_change(const struct registry_call *call, enum pyr_err err)
     const struct http_request *request = call->request;
     char text[2 * PYR_ERROR_MESSAGE_MAX];
 
-    if (access->audit && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
+    if (access->audit && (err == PYR_OK || err == PYR_ERR_OUTCOME_UNKNOWN)) {
         (void)snprintf(text, sizeof text, "schema registry: %.16s %.400s: %.*s%s", request->method,
                        request->target, (int)MIN(call->response.count, 60),
                        (const char *)outbuf_bytes(&call->response).data,

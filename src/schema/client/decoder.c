@@ -208,8 +208,8 @@ enum pyr_err decoder_next_version(struct decoder *decoder,
 
 bool decoder_is_outage(enum pyr_err err)
 {
-    return err_can_retry(err) || err == PYR_ERR_TIMEOUT || err == PYR_ERR_IO ||
-           err == PYR_ERR_CLOSED;
+    return err_can_retry(err) || err == PYR_ERR_IO || err == PYR_ERR_CLOSED ||
+           err == PYR_ERR_CANCELED;
 }
 
 /* Return the error of a recent lookup that a new one of @id would repeat. */

@@ -431,7 +431,7 @@ static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *ret
         TRY(audit_admit_change(access, true, reterr));
     }
     enum pyr_err err = exchange->route->handle(request, reterr);
-    if (is_audited && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
+    if (is_audited && (err == PYR_OK || err == PYR_ERR_OUTCOME_UNKNOWN)) {
         char text[2 * PYR_ERROR_MESSAGE_MAX];
         (void)snprintf(text, sizeof text, "HTTP %.16s %.400s%s", request->method, request->path,
                        err == PYR_OK ? "" : " (the outcome is unknown)");

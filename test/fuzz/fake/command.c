@@ -23,7 +23,7 @@ REPLACE(object_store_call);
 REPLACE(object_store_close);
 REPLACE(cli_connect);
 REPLACE(cli_open_view);
-REPLACE(pyr_client_close);
+REPLACE(api_client_close);
 
 /* -- The store -- */
 
@@ -132,7 +132,7 @@ enum pyr_err fake_cli_connect(struct cli_session *session, struct pyr_error *)
 }
 
 /* All commands share the client of the fake cluster, so it stays open. */
-void fake_pyr_client_close(struct pyr_client *)
+void fake_api_client_close(struct pyr_client *)
 {
 }
 

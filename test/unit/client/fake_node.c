@@ -8,15 +8,15 @@
 #include "record/batch.h"
 #include "wire/topic_config.h"
 
-enum { SPACE_BYTES = 4096, RESPONSE_BYTES = 8192 };
+enum { SPACE_BYTES = 4096 };
 
 static void send_response(struct fake *fake, struct connection_id to, struct wire_message *response)
 {
-    struct transport_buffer *frame =
-        transport_buffer_acquire(fake->transport, RESPONSE_BYTES + response->payload.count);
+    response->version = response->version > 0 ? response->version : WIRE_VERSION_MIN;
+    struct transport_buffer *frame = transport_buffer_acquire(
+        fake->transport, wire_head_bytes(response) + response->payload.count);
     size_t bytes = 0;
     ASSERT(frame != nullptr);
-    response->version = response->version > 0 ? response->version : WIRE_VERSION_MIN;
     enum pyr_err err =
         wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes, nullptr);
     ASSERT(err == PYR_OK);
@@ -36,7 +36,7 @@ static void metadata_response(struct fake *fake,
     struct fake_cluster *cluster = fake->cluster;
     struct wire_node nodes[FAKE_NODES];
     const struct wire_replica_node replicas[FAKE_NODES] = {{{1}}, {{2}}};
-    struct wire_partition partitions[FAKE_PARTITIONS_MAX];
+    struct wire_partition *partitions = cluster->partitions;
     struct wire_topic topics[4] = {{0}};
     const struct wire_config_change table[] = {
         topic_config_pair("pyralog.table", "true"),
@@ -56,7 +56,7 @@ static void metadata_response(struct fake *fake,
         nodes[node] = (struct wire_node){.node = {node + 1},
                                          .address = bytes_of_text(cluster->nodes[node].address)};
     }
-    for (uint32_t index = 0; index < FAKE_PARTITIONS_MAX; index++) {
+    for (uint32_t index = 0; index < cluster->partition_count; index++) {
         partitions[index] = (struct wire_partition){.number = index,
                                                     .log = {{cluster->topic_id}},
                                                     .leader = {cluster->leader},
@@ -292,6 +292,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         send_response(&cluster->nodes[0], cluster->held_to, &cluster->held);
     }
     if (fake->is_frozen) {
+        cluster->ignored_count++;
         cluster->ignored_append_count += request.kind == WIRE_PRODUCE;
     } else if (request.kind == WIRE_PING) {
         send_response(fake, from->connection, &(struct wire_message){.kind = WIRE_PONG});

@@ -18,7 +18,7 @@ enum {
     FAKE_OUTCOMES_MAX = 256,
     FAKE_LOG_BYTES = 1 << 20,
     FAKE_BATCHES_MAX = 4096,
-    FAKE_PARTITIONS_MAX = 4,
+    FAKE_PARTITIONS_MAX = 5000,
     FAKE_CHECKS = 3,
 };
 
@@ -68,6 +68,7 @@ struct fake_cluster {
     bool has_no_controller;        /* Metadata names no controller. */
     bool has_one_replica;          /* Metadata lists only node 1 as a replica. */
     uint32_t ignored_append_count; /* Append requests that a frozen node ignored. */
+    uint32_t ignored_count;        /* All requests that a frozen node ignored. */
     uint32_t not_leader_count;     /* NOT_LEADER responses sent. */
     uint32_t shard;                /* Shard key of the last append. */
     uint32_t wait_ms;              /* Long-poll time of the last fetch. */
@@ -79,6 +80,7 @@ struct fake_cluster {
     enum wire_kind check_kind;
     uint32_t checks_left;
 
+    struct wire_partition partitions[FAKE_PARTITIONS_MAX]; /* Space for a metadata response. */
     uint8_t log[FAKE_LOG_BYTES];
     size_t batch_positions[FAKE_BATCHES_MAX]; /* Position of each batch in `log`. */
     size_t log_bytes;

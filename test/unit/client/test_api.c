@@ -35,13 +35,12 @@ struct fixture {
 static struct fixture fixture_open(void)
 {
     struct fixture fixture = {.cluster = calloc(1, sizeof *fixture.cluster)};
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     struct pyr_error error;
     CHECK(fixture.cluster != nullptr);
     fake_start(fixture.cluster);
     (void)snprintf(fixture.addresses, sizeof fixture.addresses, "%s,%s",
                    fixture.cluster->nodes[0].address, fixture.cluster->nodes[1].address);
-    pyr_client_options_init(&options);
     options.timeout_ms = WAIT_MS;
     CHECK_INT(pyr_client_open(fixture.addresses, &options, &fixture.client, &error), PYR_OK);
     return fixture;
@@ -49,7 +48,7 @@ static struct fixture fixture_open(void)
 
 static void fixture_close(struct fixture *fixture)
 {
-    pyr_client_close(fixture->client);
+    CHECK_INT(pyr_client_close(fixture->client, nullptr), PYR_OK);
     fake_stop(fixture->cluster);
     free(fixture->cluster);
 }
@@ -68,7 +67,7 @@ static struct pyr_consumer *consumer_open(struct fixture *fixture, int64_t offse
     struct pyr_consumer *consumer = nullptr;
     struct pyr_error error;
     CHECK_INT(pyr_consumer_open(fixture->client, nullptr, &consumer, &error), PYR_OK);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, offset, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, offset, -1, &error), PYR_OK);
     return consumer;
 }
 
@@ -106,7 +105,7 @@ static void check_log(struct fixture *fixture, int writers, int count)
     }
     CHECK(batch.is_end);
     CHECK_INT(batch.offset_next, seen);
-    pyr_consumer_close(consumer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
 }
 
 /* -- Producers -- */
@@ -146,9 +145,7 @@ TEST(producer, many_threads_lose_and_repeat_nothing)
         FAKE_DONE, FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE,        FAKE_TIMED_OUT, FAKE_LOST_BEFORE,
         FAKE_DONE, FAKE_BUSY,       FAKE_BUSY, FAKE_LOST_BEFORE, FAKE_DONE,      FAKE_LOST_AFTER};
     struct fixture fixture = fixture_open();
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.batch_records = 16;
+    struct pyr_producer_options options = {.batch_records = 16};
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writers[THREADS] = {{0}};
     pthread_t threads[THREADS];
@@ -162,23 +159,21 @@ TEST(producer, many_threads_lose_and_repeat_nothing)
     for (int index = 0; index < THREADS; index++) {
         CHECK_INT(pthread_join(threads[index], nullptr), 0);
     }
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
 
     for (int index = 0; index < THREADS; index++) {
         CHECK_INT(writers[index].callbacks, RECORDS_EACH);
         CHECK_INT(writers[index].done, RECORDS_EACH);
     }
     check_log(&fixture, THREADS, RECORDS_EACH);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
 TEST(producer, lz4_batches_round_trip)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.compression = PYR_COMPRESSION_LZ4;
+    struct pyr_producer_options options = {.compression = PYR_COMPRESSION_LZ4};
     options.linger_ms = WAIT_MS; /* Keep everything in one batch. */
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct batch_header header;
@@ -189,14 +184,14 @@ TEST(producer, lz4_batches_round_trip)
         const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
         CHECK_INT(pyr_producer_start(producer, 0, &record, nullptr, nullptr, nullptr), PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
 
     check_log(&fixture, 1, RECORDS_EACH);
     const struct bytes log = {fixture.cluster->log, fixture.cluster->log_bytes};
     CHECK_INT(batch_header_read(log, &header, nullptr), PYR_OK);
     CHECK_INT(header.record_count, RECORDS_EACH);
     CHECK_INT(batch_codec(&header), BATCH_CODEC_LZ4);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -210,13 +205,13 @@ TEST(producer, flush_reports_first_error)
     fake_set_outcomes(fixture.cluster, outcomes, 1);
 
     CHECK_INT(start(producer, 0, 0, nullptr, nullptr), PYR_OK);
-    CHECK_INT(pyr_producer_flush(producer, &error), PYR_ERR_TOO_LARGE);
+    CHECK_INT(pyr_producer_flush(producer, -1, &error), PYR_ERR_TOO_LARGE);
     CHECK(strncmp(error.message, "orders-0", strlen("orders-0")) == 0);
     CHECK_INT(start(producer, 0, 0, nullptr, nullptr), PYR_OK);
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
 
     check_log(&fixture, 1, 1);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -233,7 +228,7 @@ static void chain_on_delivered(void *ctx,
         CHECK_INT(start(writer->producer, 0, callbacks, chain_on_delivered, writer), PYR_OK);
     }
     /* Blocking here would stall the I/O thread. */
-    CHECK_INT(pyr_producer_flush(writer->producer, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_flush(writer->producer, -1, nullptr), PYR_ERR_INVALID);
 }
 
 /* A callback may start appends. A blocking call fails instead of hanging. */
@@ -245,11 +240,11 @@ TEST(producer, callback_may_start_appends)
 
     CHECK_INT(start(producer, 0, 0, chain_on_delivered, &writer), PYR_OK);
     while (atomic_load(&writer.callbacks) < RECORDS_EACH) {
-        CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+        CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
     }
 
     check_log(&fixture, 1, RECORDS_EACH);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -263,7 +258,7 @@ static void other_on_delivered(void *ctx,
     CHECK_INT(receipt->offset, 0);
     CHECK_INT(error->code, PYR_OK);
     CHECK_INT(pyr_producer_append(writer->producer, 0, &record, nullptr, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_producer_flush(writer->producer, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_flush(writer->producer, -1, nullptr), PYR_ERR_INVALID);
     atomic_fetch_add(&writer->callbacks, 1);
 }
 
@@ -275,12 +270,12 @@ TEST(producer, callback_cannot_block_on_another_producer)
     struct writer other = {.producer = producer_open(&fixture, nullptr)};
 
     CHECK_INT(start(producer, 0, 0, other_on_delivered, &other), PYR_OK);
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr), PYR_OK);
 
     CHECK_INT(atomic_load(&other.callbacks), 1);
     check_log(&fixture, 1, 1);
-    pyr_producer_close(other.producer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(other.producer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -298,11 +293,9 @@ static void slow_on_delivered(void *ctx,
 TEST(producer, lingering_batch_is_sent_without_flush)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.linger_ms = LINGER_MS;
-    options.batch_records = 2;
-    options.batches_max = 1;
+    struct pyr_producer_options options = {.linger_ms = LINGER_MS,
+                                           .batch_records = 2,
+                                           .batches_max = 1};
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
 
@@ -316,17 +309,14 @@ TEST(producer, lingering_batch_is_sent_without_flush)
     }
 
     CHECK_INT(atomic_load(&writer.done), 2);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
 SLOW_TEST(producer, linger_leaves_time_for_delivery)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.timeout_ms = 8000;
-    options.linger_ms = 8000;
+    struct pyr_producer_options options = {.timeout_ms = 8000, .linger_ms = 8000};
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
 
@@ -336,7 +326,7 @@ SLOW_TEST(producer, linger_leaves_time_for_delivery)
     }
 
     CHECK_INT(atomic_load(&writer.done), 1);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -345,12 +335,11 @@ SLOW_TEST(producer, linger_leaves_time_for_delivery)
 TEST(producer, is_bounded_and_never_hangs)
 {
     struct fixture fixture = fixture_open();
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.memory_bytes_max = 4096;
-    options.batch_bytes = 1024;
-    options.timeout_ms = 300;
-    options.is_idempotent = false; /* The request for a producer id would have the same timeout. */
+    struct pyr_producer_options options = {.memory_bytes_max = 4096,
+                                           .batch_bytes = 1024,
+                                           .timeout_ms = 300};
+    options.disables_idempotence =
+        true; /* The request for a producer id would have the same timeout. */
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
     int taken = 0;
@@ -364,12 +353,13 @@ TEST(producer, is_bounded_and_never_hangs)
         CHECK(stat.memory_bytes <= options.memory_bytes_max);
         taken += err == PYR_OK;
     }
-    CHECK_INT(pyr_producer_flush(producer, nullptr), PYR_OK); /* Errors went to the callbacks. */
+    CHECK_INT(pyr_producer_flush(producer, -1, nullptr),
+              PYR_OK); /* Errors went to the callbacks. */
 
     CHECK(err == PYR_ERR_BUSY || taken == 3 * RECORDS_EACH);
     CHECK_INT(atomic_load(&writer.callbacks), taken);
     CHECK_INT(atomic_load(&writer.done), 0);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -392,7 +382,7 @@ TEST(producer, reports_invalid_arguments)
     CHECK_INT(pyr_producer_fence(producer, 0, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "cannot fence: this producer has no token");
 
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -403,20 +393,22 @@ TEST(producer, distinguishes_sequence_gap_from_failed_condition)
     struct fixture fixture = fixture_open();
     struct pyr_producer *producer = producer_open(&fixture, nullptr);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
-    const struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 0};
+    const struct pyr_append append = {.records = &record,
+                                      .record_count = 1,
+                                      .has_expected_end = true};
     fake_set_outcomes(fixture.cluster, &(enum fake_outcome){FAKE_CONDITION_FAILED}, 1);
-    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_ERR_CONDITION);
-    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_append_batch(producer, 0, &append, nullptr, nullptr), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_batch(producer, 0, &append, nullptr, nullptr), PYR_OK);
 
     (void)pthread_mutex_lock(&fixture.cluster->lock);
     int32_t epoch = fixture.cluster->producer_epoch;
     fixture.cluster->sequence_next--;
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(epoch, 0);
-    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_ERR_CONDITION);
-    CHECK_INT(pyr_producer_append_if(producer, &append, nullptr, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_append_batch(producer, 0, &append, nullptr, nullptr), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_batch(producer, 0, &append, nullptr, nullptr), PYR_OK);
 
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -435,11 +427,9 @@ TEST(consumer, returns_record_headers)
         records[index] =
             (struct pyr_record){.key = "", .headers = headers, .header_count = index % 3};
     }
-    const struct pyr_append append = {.records = records,
-                                      .record_count = 100,
-                                      .expected_end = PYR_END_ANY};
+    const struct pyr_append append = {.records = records, .record_count = 100};
     struct pyr_receipt receipt;
-    CHECK_INT(pyr_producer_append_if(producer, &append, &receipt, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_append_batch(producer, 0, &append, &receipt, nullptr), PYR_OK);
     CHECK_INT(receipt.offset_end, 100);
 
     struct pyr_consumer *consumer = consumer_open(&fixture, 0);
@@ -454,8 +444,8 @@ TEST(consumer, returns_record_headers)
         CHECK(record->header_count < 1 || memcmp(record->headers[0].value, "one", 3) == 0);
         CHECK(record->header_count < 2 || record->headers[1].value == nullptr);
     }
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -479,13 +469,13 @@ TEST(consumer, reports_gaps)
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_NONE);
     CHECK_INT(batch.records[0].offset, 7);
-    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, 50, nullptr), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, 50, -1, nullptr), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_LOST);
     CHECK_INT(batch.offset_next, 10);
 
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -523,8 +513,8 @@ TEST(consumer, rewinds_to_divergence_point)
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
     CHECK_INT(batch.records[0].offset, 4);
 
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -553,8 +543,8 @@ TEST(consumer, resumes_after_log_truncation)
     }
     CHECK_INT(batch.records[0].offset, 7);
 
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -577,7 +567,7 @@ TEST(consumer, can_be_paused_and_woken)
     pyr_consumer_pause(consumer, "orders", 0);
     CHECK_INT(pyr_consumer_poll(consumer, 20, &batch, nullptr), PYR_ERR_TIMEOUT);
     CHECK_INT(pthread_create(&thread, nullptr, wake_run, consumer), 0);
-    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, nullptr), PYR_ERR_CANCELED);
     CHECK_INT(pthread_join(thread, nullptr), 0);
     pyr_consumer_resume(consumer, "orders", PYR_PARTITION_ALL);
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, nullptr), PYR_OK);
@@ -585,8 +575,8 @@ TEST(consumer, can_be_paused_and_woken)
     pyr_consumer_unassign(consumer, "orders", 0);
     CHECK_INT(pyr_consumer_poll(consumer, 0, &batch, nullptr), PYR_ERR_TIMEOUT);
 
-    pyr_consumer_close(consumer);
-    pyr_producer_close(producer);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_producer_close(producer, nullptr), PYR_OK);
     fixture_close(&fixture);
 }
 
@@ -620,7 +610,7 @@ TEST(program, reads_cluster_metadata)
     CHECK_INT(cluster->node_count, FAKE_NODES);
     CHECK_TEXT(cluster->nodes[1].address, fixture.cluster->nodes[1].address);
     CHECK_TEXT(cluster->topics[0].name, "orders");
-    CHECK_INT(cluster->topics[0].options.partitions, 1);
+    CHECK_INT(cluster->topics[0].partition_count, 1);
     CHECK_INT(cluster->topics[0].partitions[0].replicas[1], 2);
     pyr_cluster_free(cluster);
     CHECK_INT(pyr_cluster_read(fixture.client, "fruit", &cluster, &error), PYR_ERR_NOT_FOUND);

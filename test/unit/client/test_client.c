@@ -194,7 +194,7 @@ static uint64_t frozen_failover_ns(bool is_plain)
     CHECK_INT(client_reader_next(reader, 10, &record, nullptr), PYR_ERR_TIMEOUT);
 
     uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
-    CHECK_INT(produce(&fixture, producer, 1), is_plain ? PYR_ERR_TIMEOUT : PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), is_plain ? PYR_ERR_OUTCOME_UNKNOWN : PYR_OK);
     CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, nullptr), PYR_OK);
     uint64_t took_ns = io_now_mono_ns(fixture.cluster->io) - begin_ns;
@@ -408,7 +408,7 @@ TEST(client, gives_up_in_time)
 
     enum pyr_err err = client_topic_open(client, "orders", 100, &topic, &error);
 
-    CHECK_INT(err, PYR_ERR_IO);
+    CHECK_INT(err, PYR_ERR_UNREACHABLE);
     CHECK(strstr(error.message, "127.0.0.1:1") != nullptr);
     client_close(client);
     io_destroy(io);
@@ -428,7 +428,7 @@ TEST(client, a_timeout_gives_the_last_error_of_the_leader)
     CHECK_INT(client_producer_open(fixture.client, &options, &producer, nullptr), PYR_OK);
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
-    CHECK_INT(client_produce(producer, &batch, &receipt, &error), PYR_ERR_TIMEOUT);
+    CHECK_INT(client_produce(producer, &batch, &receipt, &error), PYR_ERR_OUTCOME_UNKNOWN);
 
     CHECK(strstr(error.message, "planned rejection") != nullptr);
     client_producer_close(producer);
@@ -574,7 +574,7 @@ TEST(produce, reports_unknown_outcome_without_idempotence)
     struct client_producer *producer = producer_open(&fixture, true);
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
-    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_TIMEOUT);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_OUTCOME_UNKNOWN);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
     CHECK_INT(produce(&fixture, producer, 2), PYR_ERR_TOO_LARGE);
 
@@ -665,7 +665,7 @@ TEST(produce, resumes_after_eviction_without_duplicates)
 
     pipeline_run(&fixture, producer, pipeline);
     fake_set_outcomes(fixture.cluster, lost, 1);
-    CHECK_INT(produce(&fixture, producer, APPENDS), PYR_ERR_TIMEOUT);
+    CHECK_INT(produce(&fixture, producer, APPENDS), PYR_ERR_OUTCOME_UNKNOWN);
     CHECK_INT(produce(&fixture, producer, APPENDS + 1), PYR_OK);
 
     check_log(&fixture, -1, APPENDS + 1);

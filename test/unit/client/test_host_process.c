@@ -77,29 +77,28 @@ TEST(host_process, idle_client_is_small)
     struct mallinfo2 after = mallinfo2();
     CHECK(threads_count() - threads <= THREADS_MAX);
     CHECK(after.uordblks + after.hblkhd - before.uordblks - before.hblkhd < HEAP_BYTES_MAX);
-    pyr_client_close(second);
-    pyr_client_close(first);
+    CHECK_INT(pyr_client_close(second, nullptr), PYR_OK);
+    CHECK_INT(pyr_client_close(first, nullptr), PYR_OK);
 }
 
 /* Return whether a request to a closed port fails with an error that names the address. */
 static bool reports_unreachable_node(void)
 {
-    struct pyr_client_options options;
+    struct pyr_client_options options = {0};
     struct pyr_client *client = nullptr;
     struct pyr_cluster *cluster = nullptr;
     struct pyr_error error;
-    pyr_client_options_init(&options);
     options.timeout_ms = 200;
     if (pyr_client_open("127.0.0.1:1", &options, &client, nullptr) != PYR_OK) {
         return false;
     }
     /* On a slow machine, a request can time out before the connection is refused. */
     enum pyr_err err = PYR_OK;
-    for (int attempt = 0; attempt < 300 && err != PYR_ERR_IO; attempt++) {
+    for (int attempt = 0; attempt < 300 && err != PYR_ERR_UNREACHABLE; attempt++) {
         err = pyr_cluster_read(client, nullptr, &cluster, &error);
     }
-    pyr_client_close(client);
-    return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != nullptr;
+    CHECK_INT(pyr_client_close(client, nullptr), PYR_OK);
+    return err == PYR_ERR_UNREACHABLE && strstr(error.message, "127.0.0.1:1") != nullptr;
 }
 
 /* A child lacks its parent's threads, so calls must fail instead of hanging. It can open a new
@@ -122,8 +121,8 @@ TEST(host_process, forked_child_is_refused)
             pyr_consumer_poll(consumer, -1, &batch, nullptr) == PYR_ERR_FORKED;
         pyr_consumer_pause(consumer, "orders", PYR_PARTITION_ALL);
         pyr_consumer_wake(consumer);
-        pyr_consumer_close(consumer);
-        pyr_client_close(client);
+        CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_ERR_FORKED);
+        CHECK_INT(pyr_client_close(client, nullptr), PYR_ERR_FORKED);
         _exit(is_refused && reports_unreachable_node() ? 0 : 1);
     }
 
@@ -131,6 +130,6 @@ TEST(host_process, forked_child_is_refused)
     CHECK(child > 0);
     CHECK_INT(waitpid(child, &status, 0), child);
     CHECK_INT(status, 0);
-    pyr_consumer_close(consumer);
-    pyr_client_close(client);
+    CHECK_INT(pyr_consumer_close(consumer, nullptr), PYR_OK);
+    CHECK_INT(pyr_client_close(client, nullptr), PYR_OK);
 }

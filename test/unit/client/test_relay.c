@@ -76,7 +76,7 @@ static struct relay_fixture open_tunnel(const char *address)
 static void close_tunnel(struct relay_fixture *fixture)
 {
     relay_close(fixture->relay);
-    pyr_client_close(fixture->client);
+    CHECK_INT(pyr_client_close(fixture->client, nullptr), PYR_OK);
     (void)close(fixture->tunnel);
     (void)close(fixture->control);
     (void)close(fixture->node.listener);
