@@ -20,10 +20,10 @@
  *
  * The headers are C99 and can be included from C++. Handles are opaque. Every function that can
  * fail returns an enum pyr_err and, if the caller passes a struct pyr_error, fills it with a
- * message that says what failed. Initialize an options struct with its init function before setting
- * any field. The library never prints and never exits the process. Unless the application starts
- * the CPU profiler, it installs no signal handlers and keeps no global state. A failed internal
- * assertion aborts the process.
+ * message that says what failed. In every struct of options, zero selects the default of a field.
+ * The library never prints and never exits the process. Unless the application starts the CPU
+ * profiler, it installs no signal handlers and keeps no global state. A failed internal assertion
+ * aborts the process.
  *
  * Errors, records, the embedded log, tables, opening a client, creating a topic, the producer and
  * the consumer are stable. A program that uses only these runs with every later libpyralog.so.1,
@@ -31,9 +31,9 @@
  * error codes.
  *
  * No stable struct ever changes its size. Options and results have a field named `reserved`, from
- * which later versions take the space for new fields. Never read or set it. If a struct that you
- * pass to the library has no init function, start from zeros, as a designated initializer does.
- * Stable structs without `reserved`, such as pyr_record and pyr_error, are frozen.
+ * which later versions take the space for new fields. Never read or set it. Start each struct that
+ * you pass to the library from zeros, as a designated initializer does. Stable structs without
+ * `reserved`, such as pyr_record and pyr_error, are frozen.
  *
  * The other administration of topics, replicas and groups, SQL, Arrow and profiling are unstable,
  * and their headers say so. They can change in any minor release. The loader refuses to start a

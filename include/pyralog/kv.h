@@ -7,6 +7,7 @@
 
 #include <pyralog/consumer.h>
 #include <pyralog/log.h>
+#include <pyralog/producer.h>
 #include <pyralog/table.h>
 
 #ifdef __cplusplus
@@ -74,6 +75,8 @@ struct pyr_kv_options {
     /* pyr_kv_connect only: the read level of transactions, of watches and of new readers.
      * Transactions use PYR_LEVEL_LEADER in place of PYR_LEVEL_LOCAL. */
     enum pyr_level level;
+    uint32_t timeout_ms; /* pyr_kv_connect only: of each request. Default: the client's timeout. */
+    bool is_polled;      /* pyr_kv_connect only: no call waits for the network; see pyr_kv_poll. */
 
     /* The store remembers the fields after the next one. For an existing table, 0 selects the
      * stored value, and a different value is refused with PYR_ERR_INVALID. */
@@ -237,8 +240,8 @@ struct pyr_kv_reader;
  * Version 0.4.0 and earlier did not mark tables. In a store of that age, a log that is not known to
  * be a table or a plain log opens as a table, and stays unchanged until the first write.
  *
- * Errors: those of pyr_store_open_log; PYR_ERR_INVALID if @name is a plain log; PYR_ERR_TABLE_FULL if
- * the table does not fit in memory_bytes_max; PYR_ERR_CORRUPT if a record cannot be read.
+ * Errors: those of pyr_store_open_log; PYR_ERR_INVALID if @name is a plain log; PYR_ERR_TABLE_FULL
+ * if the table does not fit in memory_bytes_max; PYR_ERR_CORRUPT if a record cannot be read.
  */
 PYR_API enum pyr_err pyr_kv_open(struct pyr_store *store,
                                  const char *name,
@@ -269,11 +272,13 @@ PYR_API void pyr_kv_list_free(struct pyr_kv_names *list);
  * survived kill -9 when the call began, and may have later ones, but never a part of an atomic
  * write.
  *
- * @options may be NULL; only is_ordered, memory_bytes_max and indexes are used. Without indexes or replace_options, the view has the stored indexes. All values must fit
- * in memory. The view cannot be watched. The caller must close it with pyr_kv_close.
+ * @options may be NULL; only is_ordered, memory_bytes_max and indexes are used. Without indexes or
+ * replace_options, the view has the stored indexes. All values must fit in memory. The view cannot
+ * be watched. The caller must close it with pyr_kv_close.
  *
- * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_INVALID if @name is a plain log; PYR_ERR_TABLE_FULL; PYR_ERR_CORRUPT,
- * also if the store needs the recovery of pyr_store_open after a power failure.
+ * Errors: PYR_ERR_NOT_FOUND if there is no such store or table; PYR_ERR_INVALID if @name is a plain
+ * log; PYR_ERR_TABLE_FULL; PYR_ERR_CORRUPT, also if the store needs the recovery of pyr_store_open
+ * after a power failure.
  */
 PYR_API enum pyr_err pyr_kv_open_read_only(const char *path,
                                            const char *name,
@@ -282,9 +287,10 @@ PYR_API enum pyr_err pyr_kv_open_read_only(const char *path,
                                            struct pyr_error *reterr);
 
 /**
- * Open a read-only view of one @partition of @kv (0 if it is embedded) as it was at @version. A version is an offset in the partition's log,
- * and the view contains all changes below that offset. This call replays the log from its start,
- * and uses as much memory as the table needed at that version.
+ * Open a read-only view of one @partition of @kv (0 if it is embedded) as it was at @version. A
+ * version is an offset in the partition's log, and the view contains all changes below that offset.
+ * This call replays the log from its start, and uses as much memory as the table needed at that
+ * version.
  *
  * @options may be NULL; only is_ordered, memory_bytes_max and indexes are used. The caller must
  * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
@@ -306,10 +312,11 @@ PYR_API enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
 
 /**
  * Connect to the table @name that the cluster of @client serves. Create the table first, with
- * pyr_topic_create and the option is_table. Thread-safe. Blocks.
+ * pyr_topic_create and the option is_table. Thread-safe. Blocks, unless the table is polled.
  *
- * @options may be NULL; only `level` is used. The caller must close the table with pyr_kv_close
- * before closing @client. The calls in this header work as on an embedded table, except that:
+ * @options may be NULL; only level, timeout_ms and is_polled are used. The caller must close the
+ * table with pyr_kv_close before closing @client. The calls in this header work as on an embedded
+ * table, except that:
  *
  *   - Keys are spread over partitions, and a version is an offset in its key's partition. A write
  *     or transaction must stay within one partition, or it fails with PYR_ERR_INVALID. By default,
@@ -346,8 +353,8 @@ PYR_API uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size
  */
 PYR_API enum pyr_err pyr_kv_close(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Return the log that backs @kv, which owns it. Records appended directly to the log do not appear in the table
- * until it is reopened. */
+/** Return the log that backs @kv, which owns it. Records appended directly to the log do not appear
+ * in the table until it is reopened. */
 PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
 
 /**
@@ -421,8 +428,8 @@ PYR_API enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                                 int64_t *ret_sum,
                                 struct pyr_error *reterr);
 
-/** Like pyr_kv_add, with the key and condition of @change, which must be a put without a value. Its TTL applies
- * only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
+/** Like pyr_kv_add, with the key and condition of @change, which must be a put without a value. Its
+ * TTL applies only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
 PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
                                       const struct pyr_kv_change *change,
                                       int64_t amount,
@@ -444,8 +451,9 @@ PYR_API enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
  */
 PYR_API enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Fill @ret_stat with the statistics of @partition of @kv (0 if it is embedded); for a served table, as its leader
- * reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such partition. */
+/** Fill @ret_stat with the statistics of @partition of @kv (0 if it is embedded); for a served
+ * table, as its leader reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such
+ * partition. */
 PYR_API enum pyr_err pyr_kv_stat(struct pyr_kv *kv,
                                  uint32_t partition,
                                  struct pyr_kv_stats *ret_stat,
@@ -620,7 +628,9 @@ struct pyr_kv_watch;
  * pyr_kv_watch_close before closing the table.
  *
  * A watch of an embedded table keeps compaction from removing the deletions that it has yet to
- * return, as long as it is at most 1,000,000 changes behind and the disk is not full.
+ * return, as long as it is at most 1,000,000 changes behind and the disk is not full. A served
+ * table keeps each deletion for its setting delete.retention.ms, by default one day, so a watch
+ * that is less far behind misses none.
  *
  * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
  * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`. The first of these
@@ -684,8 +694,9 @@ PYR_API enum pyr_err pyr_kv_watch_descriptor(struct pyr_kv_watch *watch,
                                              struct pyr_error *reterr);
 
 /**
- * Declare that all events below @version in @partition (0 if @kv is embedded) have been processed. Compaction may then remove them from
- * the log, so a watcher that starts at an earlier version can miss them. Thread-safe.
+ * Declare that all events below @version in @partition (0 if @kv is embedded) have been processed.
+ * Compaction may then remove them from the log, so a watcher that starts at an earlier version can
+ * miss them. Thread-safe.
  *
  * The version is not persisted: call this periodically, and again after every restart. Returns
  * PYR_ERR_OUT_OF_RANGE if @version does not exist yet, and PYR_ERR_INVALID if there is no such
@@ -833,6 +844,82 @@ PYR_API enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
 
 /** Discard the writes of @txn and free it. Does nothing if @txn is NULL. */
 PYR_API void pyr_kv_txn_abort(struct pyr_kv_txn *txn);
+
+/*
+ * -- Polled tables --
+ *
+ * A served table with the option `is_polled` fits into an event loop. No call on it, or on its
+ * readers, transactions and watches, waits for the network. Only one thread at a time may use them.
+ *
+ * A call that would have to wait returns PYR_ERR_TIMEOUT instead, and its request goes on in the
+ * background. Repeat the call with the same arguments after the next pyr_kv_poll:
+ *
+ *     const struct pyr_kv_options options = {.is_polled = true};
+ *     struct pyr_kv *kv = NULL;
+ *     struct pyr_kv_reader *reader = NULL;
+ *     enum pyr_err err = pyr_kv_connect(client, "counters", &options, &kv, &error);
+ *     while (err == PYR_OK && (err = pyr_kv_reader_open(kv, &reader, &error)) == PYR_ERR_TIMEOUT) {
+ *         err = pyr_kv_poll(kv, -1, &error);
+ *     }
+ *     while (err == PYR_OK &&
+ *            (err = pyr_kv_get(reader, "tickets", 7, NULL, &error)) == PYR_ERR_TIMEOUT) {
+ *         err = pyr_kv_poll(kv, -1, &error);
+ *     }
+ *     puts(err == PYR_OK ? "found" : error.message);
+ *     pyr_kv_reader_close(reader);
+ *     puts(pyr_err_name(pyr_kv_close(kv, &error)));
+ *
+ * - pyr_kv_connect returns at once. The first reader, transaction, watch or write connects, and
+ *   returns any error of that. Until then, the table has 0 partitions.
+ * - A reader has one read in progress. Another read, or pyr_kv_release, gives it up. A
+ *   transaction must finish each read, or be aborted. A read that gets no response within
+ *   timeout_ms fails with PYR_ERR_UNREACHABLE.
+ * - After a call that returns false, pyr_kv_scan_error or pyr_kv_txn_error returns
+ *   PYR_ERR_TIMEOUT if it must be repeated. pyr_kv_scan only starts the scan, and pyr_kv_pin only
+ *   the pin, which pyr_kv_versions finishes.
+ * - A watch opens in the background, in pyr_kv_watch_next, and has its own descriptor. Its
+ *   position stays PYR_READ_END until the end has been looked up.
+ * - Write with pyr_kv_write_start and pyr_kv_txn_commit_start. All other writes return
+ *   PYR_ERR_INVALID, and so do estimates, statistics, views and pyr_kv_events_done.
+ */
+
+/** Store in *@ret_fd a descriptor that is readable whenever the polled table @kv needs a call of
+ * pyr_kv_poll. The rules of pyr_producer_descriptor apply. PYR_ERR_INVALID: @kv is not polled. */
+PYR_API enum pyr_err pyr_kv_descriptor(struct pyr_kv *kv, int *ret_fd, struct pyr_error *reterr);
+
+/**
+ * Wait up to @timeout_ms until the descriptor of the polled table @kv is readable, and run the
+ * callbacks of the finished writes on this thread. 0 does not wait, and -1 has no limit. After this
+ * call, repeat every call that has returned PYR_ERR_TIMEOUT, and every refused write.
+ *
+ * Returns PYR_OK even if nothing has happened. PYR_ERR_CANCELED: pyr_client_cancel was called, and
+ * all writes have been reported. PYR_ERR_INVALID: @kv is not polled.
+ */
+PYR_API enum pyr_err pyr_kv_poll(struct pyr_kv *kv, int64_t timeout_ms, struct pyr_error *reterr);
+
+/**
+ * Start a write like pyr_kv_write on the polled table @kv. @changes are copied. Writes that are in
+ * progress at the same time can take effect in any order.
+ *
+ * pyr_kv_poll calls @delivered with @ctx and the result. So does pyr_kv_close, which gives up the
+ * writes that are in progress. @delivered must call neither of the two, and must not be NULL.
+ *
+ * If this call fails, nothing was started. PYR_ERR_TIMEOUT: the table is still connecting.
+ * PYR_ERR_BUSY: 64 writes and commits are in progress.
+ */
+PYR_API enum pyr_err pyr_kv_write_start(struct pyr_kv *kv,
+                                        const struct pyr_kv_change *changes,
+                                        size_t count,
+                                        pyr_delivered *delivered,
+                                        void *ctx,
+                                        struct pyr_error *reterr);
+
+/** Start to commit @txn, which belongs to a polled table, as pyr_kv_write_start starts a write. The
+ * transaction is freed whether or not this succeeds. */
+PYR_API enum pyr_err pyr_kv_txn_commit_start(struct pyr_kv_txn *txn,
+                                             pyr_delivered *delivered,
+                                             void *ctx,
+                                             struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

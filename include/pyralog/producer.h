@@ -174,7 +174,7 @@ PYR_API void pyr_producer_stat(struct pyr_producer *producer, struct pyr_produce
  * over. PYR_ERR_CONDITION: an earlier batch failed, or was lost after being acknowledged from
  * memory, so this one was rejected to preserve order. The next append starts a new sequence.
  * PYR_ERR_NOT_LEADER: the partition had no leader before the timeout; retry. A table whose memory
- * is full returns PYR_ERR_TOO_LARGE.
+ * is full returns PYR_ERR_TABLE_FULL.
  */
 PYR_API enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                          int32_t partition,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The parts of a table's definition that kv.h and client.h share: indexes and the partitioner.
+ * The parts of a table's definition: its indexes and the partitioner.
  */
 #ifndef PYRALOG_TABLE_H
 #define PYRALOG_TABLE_H

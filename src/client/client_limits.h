@@ -63,6 +63,10 @@
 #define CLIENT_WATCH_BYTES_MAX      ((size_t)(64 * MIB))
 #define CLIENT_NODE_WATCH_BYTES_MAX ((size_t)(4 * MIB))
 
+/* Maximum writes in progress on one polled table. Each needs its own producer ID, for which the
+ * partition keeps state. The number is part of the public API. */
+constexpr uint32_t CLIENT_TABLE_WRITES_MAX = 64;
+
 /* Consumer group members: the default session and rebalance timeouts. A member sends a heartbeat
  * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. The timeout of a
  * request to the coordinator is extended by CLIENT_STEP_MS_MORE, in case the coordinator has yet to

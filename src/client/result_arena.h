@@ -29,6 +29,17 @@ static inline void *result_arena_alloc(struct result_arena *result_arena,
     return rows;
 }
 
+/** Return a copy of @bytes. Its data is not NULL. */
+static inline struct bytes result_arena_bytes(struct result_arena *result_arena, struct bytes bytes)
+{
+    uint8_t *copy = result_arena_alloc(result_arena, bytes.count, 1);
+
+    if (bytes.count > 0) {
+        memcpy(copy, bytes.data, bytes.count);
+    }
+    return (struct bytes){copy, bytes.count};
+}
+
 /** Return a NUL-terminated copy of @text. */
 static inline const char *result_arena_string(struct result_arena *result_arena, struct bytes text)
 {

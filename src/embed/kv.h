@@ -135,6 +135,17 @@ static inline uint32_t kv_partition_count(const struct pyr_kv *kv)
     return kv->served ? kv->served->partition_count : 1;
 }
 
+/** Return whether the error @err of a read of @kv only means that the call must be repeated. */
+static inline bool kv_is_waiting(const struct pyr_kv *kv, enum pyr_err err)
+{
+    return err == PYR_ERR_TIMEOUT && kv->served && kv->served->is_polled;
+}
+
+/** Return PYR_ERR_INVALID unless @kv is polled and @delivered is a callback. */
+enum pyr_err kv_check_write_start(const struct pyr_kv *kv,
+                                  pyr_delivered *delivered,
+                                  struct pyr_error *reterr);
+
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @kv. */
 static inline enum pyr_err kv_check_fork(const struct pyr_kv *kv, struct pyr_error *reterr)
 {

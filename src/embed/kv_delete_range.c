@@ -110,6 +110,9 @@ enum pyr_err pyr_kv_delete_range(struct pyr_kv *kv,
                        "PYR_KV_IF_VERSION",
                        keys.index);
     }
+    if (kv->served) {
+        TRY(served_check_blocking(kv->served, "delete a range", reterr));
+    }
     struct pyr_kv_reader *reader = nullptr;
     TRY(kv_reader_open_current(kv, &reader, reterr));
     uint64_t deleted = 0;

@@ -295,7 +295,7 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
         TRY(RESERVED_CHECK(options, reterr));
     }
     struct served_table *served = nullptr;
-    TRY(served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr));
+    TRY(served_open(client, name, options, &served, reterr));
     struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, alignof(struct pyr_kv));
     if (!kv) {
         served_close(served);
@@ -351,9 +351,8 @@ enum pyr_err pyr_kv_close(struct pyr_kv *kv, struct pyr_error *reterr)
     TRY(check_no_children(kv, reterr));
     struct io *io = kv_io(kv);
     if (kv->served) {
-        struct served_table *served = kv->served;
+        served_close(kv->served); /* The callbacks of its writes may still use @kv. */
         io_free(io, kv);
-        served_close(served);
         return PYR_OK;
     }
 
@@ -395,7 +394,8 @@ void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_info)
 
 uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_bytes)
 {
-    return kv->served ? served_partition(kv->served, (struct bytes){key, key_bytes}) : 0;
+    bool has_several = kv_partition_count(kv) > 1;
+    return has_several ? served_partition(kv->served, (struct bytes){key, key_bytes}) : 0;
 }
 
 enum pyr_err kv_check_partition(const struct pyr_kv *kv,

@@ -32,6 +32,15 @@ static struct bytes keep(struct pyr_kv_txn *txn, struct bytes bytes)
     return copy;
 }
 
+/* Return the version at which @txn has scanned its partition. */
+static int64_t snapshot_version(const struct pyr_kv_txn *txn)
+{
+    if (!txn->kv->served || txn->partition < 0) {
+        return txn->version;
+    }
+    return served_pinned_version(txn->reader->served, (uint32_t)txn->partition);
+}
+
 void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads)
 {
     size_t key_bytes = (size_t)txn->lookups.count * sizeof *ret_reads->keys;
@@ -47,6 +56,7 @@ void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads)
     }
     for (const struct kv_span *span = txn->spans; span; span = span->next) {
         struct wire_table_seen_range seen = span->seen;
+        seen.version_end = snapshot_version(txn);
         if (!span->is_finished && !span->last_key.data) {
             continue; /* The scan never advanced. */
         }
@@ -112,10 +122,12 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
                  "a transaction must stay within one partition, but its scan covers "
                  "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
                  served->partition_count - 1);
-    } else if (span && kv_txn_may_read(txn, partition) &&
-               pyr_kv_scan(txn->reader, &unlimited, kv_txn_reterr(txn)) == PYR_OK) {
-        span->seen.version_end =
-            served ? served_pinned_version(txn->reader->served, (uint32_t)partition) : txn->version;
+    } else if (span && kv_txn_may_read(txn, partition)) {
+        struct pyr_error error;
+        txn->is_waiting = false;
+        if (pyr_kv_scan(txn->reader, &unlimited, &error) != PYR_OK) {
+            txn->failed = error;
+        }
     }
 }
 
@@ -123,7 +135,12 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 static bool read_ahead(struct pyr_kv_txn *txn)
 {
     struct pyr_kv_entry *entry = &txn->lookahead;
-    if (!pyr_kv_next(txn->reader, entry)) {
+    bool is_found = pyr_kv_next(txn->reader, entry);
+    txn->is_waiting = kv_is_waiting(txn->kv, txn->reader->scan_error.code);
+    if (txn->is_waiting) {
+        return false;
+    }
+    if (!is_found) {
         IGNORE_ERROR(pyr_kv_scan_error(txn->reader, kv_txn_reterr(txn)),
                      "the transaction keeps the error");
         return false;
@@ -163,6 +180,9 @@ static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_
 {
     if (!txn->has_lookahead && !txn->is_table_exhausted) {
         txn->has_lookahead = read_ahead(txn);
+        if (txn->is_waiting) {
+            return false;
+        }
         txn->is_table_exhausted = !txn->has_lookahead;
     }
     struct bytes ahead = {txn->lookahead.key, txn->lookahead.key_bytes};
@@ -201,6 +221,8 @@ bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
         is_found = merge_next(txn, span, &entry);
         if (is_found) {
             span->left--;
+        } else if (txn->is_waiting) {
+            break;
         }
     }
     if (is_found && ret_entry) {

@@ -38,8 +38,14 @@ static bool export_entry(struct pyr_kv_reader *reader,
 
 static bool next_served(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
 {
+    if (kv_is_waiting(reader->kv, reader->scan_error.code)) {
+        reader->scan_error.code = PYR_OK;
+    }
     const struct wire_table_entry *row =
         reader->scan_left > 0 ? served_next(reader->served, &reader->scan_error) : nullptr;
+    if (kv_is_waiting(reader->kv, reader->scan_error.code)) {
+        return false;
+    }
     if (!row) {
         served_scan_end(reader->served);
         return false;

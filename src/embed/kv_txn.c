@@ -10,6 +10,10 @@
 enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn, struct pyr_error *reterr)
 {
     const struct pyr_error *error = &txn->failed;
+    if (error->code == PYR_OK && txn->is_waiting) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "the read is in progress; repeat the call after pyr_kv_poll");
+    }
     return error->code == PYR_OK ? PYR_OK : err_set(reterr, error->code, "%s", error->message);
 }
 
@@ -168,17 +172,22 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_change *w
     }
 }
 
-/* End @txn. If @has_effect, validate its reads and apply its writes. */
+/* End @txn. If @has_effect, validate its reads and apply its writes. @call is zeroed, except for
+ * the callback that a polled table needs. */
 static enum pyr_err txn_end(struct pyr_kv_txn *txn,
                             bool has_effect,
+                            struct kv_write_call call,
                             struct pyr_receipt *ret_receipt,
                             struct pyr_error *reterr)
 {
     TRY(kv_check_fork(txn->kv, reterr));
+    if (txn->is_waiting) {
+        err_fill(kv_txn_reterr(txn), PYR_ERR_INVALID,
+                 "cannot commit: a read of the transaction is still in progress");
+    }
     struct kv_read_set reads = {0};
-    struct kv_write_call call = {
-        .reads = &reads,
-        .count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0};
+    call.reads = &reads;
+    call.count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0;
     struct pyr_kv_change *writes =
         call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : nullptr;
     if (writes) {
@@ -189,7 +198,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
     enum pyr_err err = PYR_OK;
     if (txn->failed.code != PYR_OK) {
         err = pyr_kv_txn_error(txn, reterr);
-    } else if (writes) {             /* Reads of a snapshot need no validation. */
+    } else if (writes || call.delivered) { /* Reads of a snapshot need no validation. */
         pyr_kv_release(txn->reader); /* The write may need the memory that the reader keeps. */
         err = kv_write_checked(txn->kv, &call, ret_receipt, reterr);
     } else if (ret_receipt) {
@@ -203,7 +212,18 @@ enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    return txn_end(txn, true, ret_receipt, reterr);
+    return txn_end(txn, true, (struct kv_write_call){0}, ret_receipt, reterr);
+}
+
+enum pyr_err pyr_kv_txn_commit_start(struct pyr_kv_txn *txn,
+                                     pyr_delivered *delivered,
+                                     void *ctx,
+                                     struct pyr_error *reterr)
+{
+    IGNORE_ERROR(kv_check_write_start(txn->kv, delivered, kv_txn_reterr(txn)),
+                 "the transaction keeps the error");
+    return txn_end(txn, true, (struct kv_write_call){.delivered = delivered, .ctx = ctx}, nullptr,
+                   reterr);
 }
 
 enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
@@ -219,7 +239,7 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
             return err;
         }
         /* The body may have aborted because a read had a conflict, so retry then too. */
-        err = txn_end(txn, body(txn, arg), nullptr, reterr);
+        err = txn_end(txn, body(txn, arg), (struct kv_write_call){0}, nullptr, reterr);
     }
     return err;
 }
@@ -242,6 +262,10 @@ static bool look_up(struct pyr_kv_txn *txn,
     enum pyr_err err =
         ret_ttl_ms ? pyr_kv_get_ttl(txn->reader, key.data, key.count, entry, ret_ttl_ms, &error)
                    : pyr_kv_get(txn->reader, key.data, key.count, entry, &error);
+    txn->is_waiting = kv_is_waiting(txn->kv, err);
+    if (txn->is_waiting) {
+        return false;
+    }
     struct bytes value = {entry->value, txn->copies_entries ? entry->value_bytes : 0};
     err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     if (err == PYR_OK && !is_known && charge(txn, 0)) {
@@ -302,6 +326,7 @@ bool pyr_kv_txn_get_ttl(struct pyr_kv_txn *txn,
         *ret_ttl_ms = buffered->ttl_ms;
     } else if (ret_ttl_ms && !get_from_table(txn, wanted, nullptr, ret_ttl_ms)) {
         *ret_ttl_ms = 0;
+        return !txn->is_waiting;
     }
     return true;
 }

@@ -65,6 +65,7 @@ struct pyr_kv_txn {
     /* Memory used by the transaction's buffered writes, keyless records and scanned key ranges. */
     uint64_t bytes;
     struct pyr_error failed; /* The first error. If set, the commit fails with it. */
+    bool is_waiting;         /* The table is polled, and the last read of it must be repeated. */
     /* The next table entry of the scan, read ahead; valid if has_lookahead. */
     struct pyr_kv_entry lookahead;
     bool has_lookahead;

@@ -113,6 +113,9 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "cannot watch a read-only view that has no log; watch the table itself");
     }
+    if (kv->served) {
+        TRY(served_connect(kv->served, reterr));
+    }
     size_t count = kv_partition_count(kv);
     size_t bytes = wanted->prefix.bytes + wanted->first.bytes + wanted->end.bytes;
     struct pyr_kv_watch *watch =
@@ -162,6 +165,9 @@ enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
                                  struct pyr_kv_watch **ret_watch,
                                  struct pyr_error *reterr)
 {
+    if (kv->served) {
+        TRY(served_connect(kv->served, reterr));
+    }
     if (version_count != kv_partition_count(kv)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a watch needs one version for each of the table's %" PRIu32

@@ -9,6 +9,7 @@ embed_sources = files(
   'kv_open.c',
   'kv_as_of.c',
   'kv_delete_range.c',
+  'kv_polled.c',
   'kv_read.c',
   'kv_read_only.c',
   'kv_read_set.c',

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An event loop with a producer, two members of a group and a watch, for test_event_loop.py. It
- * fails as soon as the library puts its thread to sleep. It calls the library only when a
- * descriptor is readable, so a lost wakeup stalls it.
+ * An event loop with a producer, two members of a group, a table and a watch, for
+ * test_event_loop.py. It fails as soon as the library puts its thread to sleep. It calls the
+ * library only when a descriptor is readable, so a lost wakeup stalls it.
  *
  *     event_loop ADDRESSES TABLE RESOLVER_MS
  *
@@ -34,7 +34,7 @@ enum { BLOCKED_MS_MAX = 1000 };
 
 enum { ACKNOWLEDGED = 1, CONSUMED = 2, WATCHED = 4, ARRIVED = 7 };
 
-enum { FD_INPUT, FD_PRODUCER, FD_WATCH, FD_STEADY, FD_RESTLESS, FD_COMMIT, FD_COUNT };
+enum { FD_INPUT, FD_PRODUCER, FD_TABLE, FD_WATCH, FD_STEADY, FD_RESTLESS, FD_COMMIT, FD_COUNT };
 
 struct member {
     struct pyr_consumer *consumer;
@@ -45,6 +45,9 @@ struct member {
 static struct {
     const char *table;
     struct pyr_producer *producer;
+    struct pyr_kv *kv;
+    struct pyr_kv_reader *reader;
+    uint32_t looked_up; /* The records before this one were found in the table. */
     struct pyr_kv_watch *watch;
     struct member steady;
     struct member restless;
@@ -190,6 +193,41 @@ static void poll_watch(void)
     }
 }
 
+/* Open the reader and the watch once the table has connected. */
+static void open_table(void)
+{
+    enum pyr_err err = pyr_kv_reader_open(loop.kv, &loop.reader, nullptr);
+    if (err == PYR_ERR_TIMEOUT) {
+        return;
+    }
+    REQUIRE(err == PYR_OK);
+    REQUIRE(pyr_kv_watch_open(loop.kv, nullptr, PYR_READ_FIRST, &loop.watch, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_watch_descriptor(loop.watch, &loop.fds[FD_WATCH].fd, nullptr) == PYR_OK);
+}
+
+/* Look up one in RECORDS_PER_TICK of the acknowledged records. */
+static void look_up(void)
+{
+    while (loop.reader && loop.states[loop.looked_up] & ACKNOWLEDGED) {
+        enum pyr_err err =
+            pyr_kv_get(loop.reader, &loop.looked_up, sizeof loop.looked_up, nullptr, nullptr);
+        if (err == PYR_ERR_TIMEOUT) {
+            return;
+        }
+        REQUIRE(err == PYR_OK);
+        loop.looked_up += RECORDS_PER_TICK;
+    }
+}
+
+static void poll_table(void)
+{
+    REQUIRE(pyr_kv_poll(loop.kv, 0, nullptr) == PYR_OK);
+    if (!loop.reader) {
+        open_table();
+    }
+    look_up();
+}
+
 static void join(struct member *member)
 {
     struct pyr_group_options options = {0};
@@ -277,6 +315,7 @@ static int turn(int timeout_ms)
         void (*function)(void);
     } handlers[FD_COUNT] = {[FD_INPUT] = {"the input", read_input},
                             [FD_PRODUCER] = {"the producer", poll_producer},
+                            [FD_TABLE] = {"the table", poll_table},
                             [FD_WATCH] = {"the watch", poll_watch},
                             [FD_STEADY] = {"the steady member", poll_steady},
                             [FD_RESTLESS] = {"the restless member", poll_restless},
@@ -304,7 +343,10 @@ static void open_service(void)
     options.memory_bytes_max = 1 << 20;
     REQUIRE(pyr_producer_open(client, loop.table, &options, &loop.producer, nullptr) == PYR_OK);
     REQUIRE(pyr_producer_descriptor(loop.producer, &loop.fds[FD_PRODUCER].fd, nullptr) == PYR_OK);
-    REQUIRE(pyr_kv_watch_descriptor(loop.watch, &loop.fds[FD_WATCH].fd, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_connect(client, loop.table, &(struct pyr_kv_options){.is_polled = true},
+                           &loop.kv, nullptr) == PYR_OK);
+    REQUIRE(pyr_kv_descriptor(loop.kv, &loop.fds[FD_TABLE].fd, nullptr) == PYR_OK);
+    loop.fds[FD_WATCH].fd = -1;
 
     struct member *members[] = {&loop.steady, &loop.restless};
     for (int index = 0; index < 2; index++) {
@@ -341,6 +383,7 @@ static void run_until_end_of_input(void)
         if (now_ms >= produce_ms) {
             produce_ms = now_ms + TICK_MS;
             AWAKE(produce);
+            AWAKE(look_up);
         }
         if (now_ms >= leave_ms) {
             leave_ms = now_ms + MEMBERSHIP_MS;
@@ -382,7 +425,8 @@ static void finish(void)
             (void)turn(-1);
         }
     }
-    while (loop.restless.is_leaving || !is_caught_up()) {
+    AWAKE(look_up);
+    while (loop.restless.is_leaving || !is_caught_up() || loop.looked_up < loop.started) {
         (void)turn(-1);
     }
 
@@ -403,17 +447,11 @@ static void finish(void)
 int main(int argc, char **argv)
 {
     struct pyr_client_options options = {0};
-    struct pyr_client *watching = nullptr;
-    struct pyr_kv *kv = nullptr;
     struct pyr_consumer_stats stat;
     REQUIRE(argc == 4);
 
-    /* Opening a watch blocks. The other client has yet to connect when the resolver slows down. */
     loop.table = argv[2];
     options.timeout_ms = 120000;
-    REQUIRE(pyr_client_open(argv[1], &options, &watching, nullptr) == PYR_OK);
-    REQUIRE(pyr_kv_connect(watching, loop.table, nullptr, &kv, nullptr) == PYR_OK);
-    REQUIRE(pyr_kv_watch_open(kv, nullptr, PYR_READ_FIRST, &loop.watch, nullptr) == PYR_OK);
     slow_resolver_set(nullptr, (uint32_t)strtoul(argv[3], nullptr, 10));
     REQUIRE(pyr_client_open(argv[1], &options, &client, nullptr) == PYR_OK);
 
@@ -429,8 +467,8 @@ int main(int argc, char **argv)
     REQUIRE(pyr_consumer_close(loop.restless.consumer, nullptr) == PYR_OK);
     REQUIRE(pyr_producer_close(loop.producer, nullptr) == PYR_OK);
     pyr_kv_watch_close(loop.watch);
-    REQUIRE(pyr_kv_close(kv, nullptr) == PYR_OK);
+    pyr_kv_reader_close(loop.reader);
+    REQUIRE(pyr_kv_close(loop.kv, nullptr) == PYR_OK);
     REQUIRE(pyr_client_close(client, nullptr) == PYR_OK);
-    REQUIRE(pyr_client_close(watching, nullptr) == PYR_OK);
     return 0;
 }

@@ -2,7 +2,8 @@
 # Tests that run clusters of real nodes.
 test('client_api', executable('test_client_api', 'api_fixture.c', 'test_client_api.c', 'test_consumer_groups.c',
   dependencies: [server_dep, client_dep, case_dep]), env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
-test('table_api', executable('test_table_api', 'test_table_api.c', dependencies: [server_dep, embed_dep, case_dep]),
+test('table_api', executable('test_table_api', 'test_polled_table.c', 'test_table_api.c',
+  dependencies: [server_dep, embed_dep, case_dep]),
   env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
 
 # Each Python module, with the cases that the default suite runs: a few cheap ones for the main features. CI runs the others too,

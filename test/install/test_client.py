@@ -30,6 +30,7 @@ SECTIONS = {
     "Client": "",
     "Topics": "",
     "Administration": "3 nodes, ",
+    "Polled tables": "\nPYR_OK\n",
     "Replicas": "node 2 lags by ",
     "Producer": "2 copies on stable storage\n",
     "Consumer": ": begin\n",

@@ -9,7 +9,19 @@ from shared import BUILD, C99, CXX, ROOT, Case, section_examples
 
 EXAMPLES = BUILD / "examples"
 LIBRARY = BUILD / "src" / "lib"
-CLUSTER_SECTIONS = ["Client", "Topics", "Administration", "Replicas", "Producer", "Consumer", "Group", "Groups", "SQL", "Arrow"]  # See test_client.py.
+CLUSTER_SECTIONS = [
+    "Client",
+    "Topics",
+    "Administration",
+    "Polled tables",
+    "Replicas",
+    "Producer",
+    "Consumer",
+    "Group",
+    "Groups",
+    "SQL",
+    "Arrow",
+]  # See test_client.py.
 
 
 class Examples(Case):

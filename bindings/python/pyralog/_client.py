@@ -257,6 +257,6 @@ class Client(Resource):
         finally:
             lib.pyr_cluster_free(cluster[0])
 
-    def table(self, name: str, *, level: str = "leader") -> Table:
-        """Connect to a served table. The read level is "leader", "quorum" or "local"."""
-        return Table(self, lib.pyr_kv_connect, name, {"level": level})
+    def table(self, name: str, *, level: str = "leader", timeout_ms: int = 0) -> Table:
+        """Connect to a served table. The read level is "leader", "quorum" or "local". The timeout defaults to the client's."""
+        return Table(self, lib.pyr_kv_connect, name, {"level": level, "timeout_ms": timeout_ms})

@@ -67,6 +67,33 @@ def _ttl_from_c(ttl_ms: int) -> float | None:
     return ttl_ms / 1000 if ttl_ms else None
 
 
+def put_fields(value: Data, ttl: float | None, keep_ttl: bool, if_absent: bool, if_version: int | None) -> dict[str, int]:
+    """Check the arguments of Table.put, and return them as fields of struct pyr_kv_change."""
+    if value is None:
+        raise TypeError("a value must be bytes or str; use `del table[key]` to delete a key")
+    if if_absent and if_version is not None:
+        raise InvalidError("if_absent and if_version cannot be used together")
+    condition = lib.PYR_KV_IF_ABSENT if if_absent else lib.PYR_KV_ALWAYS if if_version is None else lib.PYR_KV_IF_VERSION
+    return {"ttl_ms": _ttl_to_c(ttl, keep_ttl), "condition": condition, "version": if_version or 0}
+
+
+def changes_to_c(changes: Mapping[Any, Data | None], fields: Mapping[str, int], keep: list[object]) -> Any:
+    pairs = list(changes.items())
+    array = ffi.new("struct pyr_kv_change[]", [dict(fields)] * len(pairs))
+    for (key, value), change in zip(pairs, array):
+        change.key, change.key_bytes = _key_to_c(key, keep)
+        change.value, change.value_bytes = to_c(value, keep)
+        change.kind = lib.PYR_KV_DELETE if value is None else lib.PYR_KV_PUT
+    return array
+
+
+def read_entry(reader: Any, key: Data) -> Entry | None:
+    """Look up `key` with the C handle `reader`."""
+    keep: list[object] = []
+    entry = ffi.new("struct pyr_kv_entry *")
+    return _entry_from_c(entry) if call(lib.pyr_kv_get, reader, *_key_to_c(key, keep), entry, allow=lib.PYR_ERR_NOT_FOUND) else None
+
+
 class Scan(Resource, Iterator[Entry]):
     """The iterator of Table.scan. Until it ends or is closed, the table cannot reuse the memory of old values."""
 
@@ -108,6 +135,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         super().__init__("kv_txn", table, lib.pyr_kv_txn_begin, is_shared=False)
         self._has_ended = False  # Stays False if the table is closed, so that the commit reports the lost writes.
         self._conflict: ConditionError | None = None
+        self._scanned: object = None  # The memory that the range of the last scan points to.
 
     def _run[T](self, body: Callable[[Any], T]) -> T:
         """Return body(pointer), or raise the transaction's error, so that a failed read never looks like a miss."""
@@ -151,17 +179,25 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False, limit: int = 0, keys_only: bool = False
     ) -> list[Entry]:
         """Like Table.scan, but reads the whole range at once. Another writer's insert into it is a conflict."""
+        return self._start_scan(prefix, first=first, end=end, reverse=reverse, limit=limit, keys_only=keys_only)()
+
+    def _start_scan(
+        self, prefix: Data, *, first: Data = b"", end: Data = b"", reverse: bool = False, limit: int = 0, keys_only: bool = False
+    ) -> Callable[[], list[Entry]]:
+        """Start a scan, and return a function that finishes it. In a polled table, that function may have to be called again."""
         keep: list[object] = []
         key_range = _range_to_c(prefix, first, end, keep, is_backward=reverse, limit=limit, is_keys_only=keys_only)
+        entries: list[Entry] = []
+        self._scanned = key_range, keep
+        self._run(lambda txn: lib.pyr_kv_txn_scan(txn, key_range))
 
         def read(txn: Any) -> list[Entry]:
-            entries, entry = [], ffi.new("struct pyr_kv_entry *")
-            lib.pyr_kv_txn_scan(txn, key_range)
+            entry = ffi.new("struct pyr_kv_entry *")
             while lib.pyr_kv_txn_next(txn, entry):
                 entries.append(_entry_from_c(entry))
             return entries
 
-        return self._run(read)
+        return lambda: self._run(read)
 
     def publish(self, event: Data) -> None:
         """Write `event` atomically with the commit. Table.watch returns it as a record whose key is None."""
@@ -203,6 +239,9 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
     def __delitem__(self, key: Data) -> None:
         if self.entry(key) is None:
             raise KeyError(key)
+        self._discard(key)
+
+    def _discard(self, key: Data) -> None:
         keep: list[object] = []
         self._write(lib.pyr_kv_txn_delete, *_key_to_c(key, keep))
 
@@ -263,25 +302,15 @@ class Table(Resource, MutableMapping[bytes, bytes]):
 
         The key expires after `ttl` seconds, or with `keep_ttl` when it would have expired before. Otherwise it never does.
         """
-        if value is None:
-            raise TypeError("a value must be bytes or str; use `del table[key]` to delete a key")
-        if if_absent and if_version is not None:
-            raise InvalidError("if_absent and if_version cannot be used together")
-        condition = lib.PYR_KV_IF_ABSENT if if_absent else lib.PYR_KV_ALWAYS if if_version is None else lib.PYR_KV_IF_VERSION
-        return self._write({key: value}, ttl_ms=_ttl_to_c(ttl, keep_ttl), condition=condition, version=if_version or 0).offset
+        return self._write({key: value}, put_fields(value, ttl, keep_ttl, if_absent, if_version)).offset
 
     def write(self, changes: Mapping[bytes, Data | None] | Mapping[str, Data | None]) -> Receipt:
         """Apply all changes atomically; None deletes a key. In a served table, the keys must share a partition."""
-        return self._write(changes)
+        return self._write(changes, {})
 
-    def _write(self, changes: Mapping[Any, Data | None], **fields: int) -> Receipt:
+    def _write(self, changes: Mapping[Any, Data | None], fields: Mapping[str, int]) -> Receipt:
         keep: list[object] = []
-        pairs = list(changes.items())
-        writes, receipt = ffi.new("struct pyr_kv_change[]", [fields] * len(pairs)), ffi.new("struct pyr_receipt *")
-        for (key, value), write in zip(pairs, writes):
-            write.key, write.key_bytes = _key_to_c(key, keep)
-            write.value, write.value_bytes = to_c(value, keep)
-            write.kind = lib.PYR_KV_DELETE if value is None else lib.PYR_KV_PUT
+        writes, receipt = changes_to_c(changes, fields, keep), ffi.new("struct pyr_receipt *")
         self._handle.call(lib.pyr_kv_write, writes, len(writes), receipt)
         return receipt_from_c(receipt)
 

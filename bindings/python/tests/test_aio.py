@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The producer, consumer and watch for asyncio."""
+"""The producer, consumer, table and watch for asyncio."""
 
 import asyncio
 import contextlib
@@ -94,13 +94,35 @@ async def test_watch_wakes_for_a_change_and_an_expiry(client, store, name, is_se
     if is_served:
         client.create_table(name)
     table = client.table(name) if is_served else store.table(name)
-    async with await aio.Watch.open(table, "lease") as watch:
+    async with await aio.Watch.open(aio.Table(client, name) if is_served else table, "lease") as watch:
         change = asyncio.ensure_future(anext(watch))
         await asyncio.sleep(0.01)
         table["other"] = "unwatched"
         table.put("lease", "held", ttl=0.2)
         assert (await change).value == b"held"
         assert (await anext(watch)).value is None
+
+
+@in_loop
+async def test_table_serves_many_tasks(client, name):
+    async def count(transaction):
+        total = int(await transaction.get("{a}count") or 0) + 1
+        assert len(await transaction.scan("{a}")) == (total > 1)
+        transaction.put("{a}count", str(total))
+        return total
+
+    async with aio.Table(client, name) as table:
+        with pytest.raises(pyralog.NotFoundError):
+            await table.get("missing")
+        client.create_table(name, partitions=2)
+        keys = [b"%03d" % number for number in range(300)]
+        await asyncio.gather(*(table.put(key, key) for key in keys))
+        assert await asyncio.gather(*map(table.get, keys)) == keys
+        assert [entry.key async for entry in table.scan()] == keys
+        with pytest.raises(pyralog.ConditionError):
+            await table.put(keys[0], "again", if_absent=True)
+        assert [await table.delete(keys[0]), await table.delete(keys[0]), await table.get(keys[0])] == [True, False, None]
+        assert sorted(await asyncio.gather(*(table.transact(count) for _ in range(5)))) == [1, 2, 3, 4, 5]
 
 
 @in_loop
@@ -125,6 +147,9 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
         cluster.start()
         with pyralog.Client(str(cluster.nodes[1].client), timeout_ms=3_600_000) as client, contextlib.ExitStack() as cleanup:
             client.create_topic(name, partitions=1)
+            client.create_table("table")
+            table, impatient, blocking = aio.Table(client, "table"), aio.Table(client, "table", timeout_ms=500), client.table("table")
+            await table.put("key", "first")
             producer, consumer = aio.Producer(client, name), aio.Consumer(client)
             consumer.subscribe(name, group=name)
             await producer.append("first")
@@ -133,11 +158,14 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             cluster.pause(1)
             cleanup.callback(cluster.resume, 1)  # Otherwise, closing the client would hang after a failure.
             unanswered = asyncio.create_task(producer.append("second"))
+            unanswered_put = asyncio.create_task(table.put("key", "second"))
             await asyncio.sleep(0)
             loner = aio.Consumer(client)
             for wait in (
                 functools.partial(loner.assign, name),
                 functools.partial(loner.assign, f"no-{name}"),
+                functools.partial(table.get, "key"),
+                functools.partial(aio.Watch.open, table),
                 loner.aclose,
                 consumer.commit,
                 consumer.poll,
@@ -150,4 +178,12 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             assert producer.closed and consumer.closed
             with pytest.raises(pyralog.OutcomeUnknownError):
                 await unanswered
+            await table.aclose()
+            with pytest.raises(pyralog.OutcomeUnknownError):
+                await unanswered_put
+            with pytest.raises(pyralog.UnreachableError):
+                await impatient.get("key")
+            threading.Timer(0.05, client.cancel).start()
+            with pytest.raises(pyralog.CanceledError):
+                blocking.get("key")
             assert not [thread for thread in threading.enumerate() if thread.name.startswith("asyncio")]  # asyncio.run would wait for it.

@@ -45,7 +45,9 @@ static void opening_request_id(struct pyr_producer *producer)
     opening->call = (struct client_call){.deadline_ns = MIN(deadline_ns, opening->wait.deadline_ns),
                                          .done = opening_on_id,
                                          .ctx = producer};
-    enum pyr_err err = client_producer_id_start(client, &opening->call, &opening->error);
+    struct wire_message message = client_producer_id_prepare(&opening->call);
+    enum pyr_err err =
+        client_call_start(client, &opening->call, &message, nullptr, &opening->error);
     if (err != PYR_OK) {
         opening_end(producer, err);
     }

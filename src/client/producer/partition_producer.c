@@ -122,22 +122,12 @@ void client_batch_drop(struct client_batch *batch)
 
 /* -- Producers -- */
 
-/* Make @call a request for a new producer ID, and return its message. */
-static struct wire_message producer_id_prepare(struct client_call *call)
+struct wire_message client_producer_id_prepare(struct client_call *call)
 {
     call->target = CLIENT_ANY;
     call->is_idempotent = true;
     return (struct wire_message){.kind = WIRE_PRODUCER_ID,
                                  .as.producer_id = {.producer = -1, .epoch = -1}};
-}
-
-enum pyr_err client_producer_id_start(struct client *client,
-                                      struct client_call *call,
-                                      struct pyr_error *reterr)
-{
-    struct wire_message message = producer_id_prepare(call);
-
-    return client_call_start(client, call, &message, nullptr, reterr);
 }
 
 enum pyr_err client_producer_id_finish(struct client *client,
@@ -163,7 +153,7 @@ enum pyr_err client_producer_id_request(struct client *client,
                                         struct pyr_error *reterr)
 {
     struct client_call call = {.deadline_ns = client_deadline_ns(client, timeout_ms)};
-    struct wire_message message = producer_id_prepare(&call);
+    struct wire_message message = client_producer_id_prepare(&call);
     struct pyr_error error;
 
     if (client_call_sync(client, &call, &message, nullptr, &error) != PYR_OK) {

@@ -79,13 +79,10 @@ enum pyr_err client_producer_id_request(struct client *client,
                                         struct client_producer_id *ret_number,
                                         struct pyr_error *reterr);
 
-/** Start @call as a request for a new producer ID. The caller has zeroed it, and has set its
- * deadline and its callback. Errors are those of client_call_start. */
-enum pyr_err client_producer_id_start(struct client *client,
-                                      struct client_call *call,
-                                      struct pyr_error *reterr);
+/** Make @call a request for a new producer ID, and return its message. */
+struct wire_message client_producer_id_prepare(struct client_call *call);
 
-/** Take the producer ID from that completed @call, and release the call. */
+/** Take the producer ID from such a completed @call, and release the call. */
 enum pyr_err client_producer_id_finish(struct client *client,
                                        struct client_call *call,
                                        struct client_producer_id *ret_number,

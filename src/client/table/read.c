@@ -58,12 +58,38 @@ struct cursor {
     int64_t open_span;
 };
 
+/* The state of a lookup of several keys, in one allocation with its arrays and copies of the keys.
+ * `keys` is sorted by partition, and the result for keys[i] goes to entries[slots[i]]. */
+struct lookup {
+    struct wire_table_key *keys;
+    size_t *slots;
+    struct pyr_kv_entry *entries;
+    struct page *pages; /* The responses so far. */
+    size_t count;
+    size_t pending;
+    size_t bytes;
+};
+
+/* One pass of a read over the partitions, which asks several of them at a time. */
+struct read_pass {
+    const struct read_steps *steps; /* NULL: no pass is in progress. */
+    uint32_t partition_next;
+    uint32_t request_count; /* The reader's requests that were started and not accepted yet. */
+    uint32_t partitions[CONCURRENT_MAX]; /* The partition of each of them. */
+};
+
 struct served_reader {
     struct served_table *table;
     struct io *io;
     struct pyr_kv_read_options options;
     struct client_request *requests; /* Space for the concurrent requests. */
-    struct page *found;              /* The pages of the last lookup. */
+    struct served_calls calls;
+    struct read_pass pass;
+    struct lookup *lookup; /* The lookup in progress, or NULL. */
+    /* The page of the entry that the scan before this one returned last. `range` may point into
+     * it. */
+    struct page *previous;
+    struct page *found; /* The pages of the last lookup. */
     struct pyr_kv_range range;
     /* The cursor of the partition from which the scan returned its latest entry, or NULL. */
     struct cursor *current;
@@ -91,10 +117,55 @@ struct read_steps {
 
 /* -- Readers -- */
 
+static void pages_free(struct io *io, struct page *page)
+{
+    while (page) {
+        struct page *next = page->next;
+        io_free(io, page);
+        page = next;
+    }
+}
+
+/* End the pass of @reader, and drop the requests that it has not accepted. */
+static void pass_end(struct served_reader *reader)
+{
+    struct client *client = reader->table->client->client;
+
+    for (uint32_t index = 0; index < reader->pass.request_count; index++) {
+        if (client_call_abandon(client, &reader->requests[index].call)) {
+            reader->calls.count--;
+        }
+    }
+    served_calls_drain(&reader->calls);
+    for (uint32_t index = 0; index < reader->pass.request_count; index++) {
+        client_call_release(client, &reader->requests[index].call);
+    }
+    reader->pass = (struct read_pass){0};
+}
+
+/* End the read that @reader has in progress, if any. Only in a polled table can one outlast a
+ * call. */
+static void read_end(struct served_reader *reader)
+{
+    pass_end(reader);
+    if (reader->lookup) {
+        pages_free(reader->io, reader->lookup->pages);
+        io_free(reader->io, reader->lookup);
+        reader->lookup = nullptr;
+    }
+}
+
+/* Return whether the error @err of a read only means that the application must repeat the call. */
+static bool read_is_waiting(const struct served_reader *reader, enum pyr_err err)
+{
+    return err == PYR_ERR_TIMEOUT && reader->table->is_polled;
+}
+
 enum pyr_err served_reader_open(struct served_table *table,
                                 struct served_reader **ret_reader,
                                 struct pyr_error *reterr)
 {
+    TRY(served_connect(table, reterr));
     struct io *io = table->client->io;
     size_t count = table->partition_count;
     struct served_reader *reader = io_alloc(io, sizeof *reader + (count * sizeof(struct cursor)),
@@ -110,6 +181,7 @@ enum pyr_err served_reader_open(struct served_table *table,
     reader->table = table;
     reader->io = io;
     reader->requests = requests;
+    served_calls_init(&reader->calls, table);
     reader->options.level = table->level;
     *ret_reader = reader;
     return PYR_OK;
@@ -126,15 +198,6 @@ void served_reader_set_options(struct served_reader *reader,
                                const struct pyr_kv_read_options *options)
 {
     reader->options = *options;
-}
-
-static void pages_free(struct io *io, struct page *page)
-{
-    while (page) {
-        struct page *next = page->next;
-        io_free(io, page);
-        page = next;
-    }
 }
 
 void served_release(struct served_reader *reader)
@@ -188,36 +251,34 @@ static void cursor_note_version(struct served_reader *reader,
     cursor->is_pinned = reader->is_pinned;
 }
 
-/* Send the first @count requests of @reader, which go to @partitions, and accept the responses. */
-static enum pyr_err requests_run(struct served_reader *reader,
-                                 const struct read_steps *steps,
-                                 void *arg,
-                                 const uint32_t *partitions,
-                                 uint32_t count,
-                                 struct pyr_error *reterr)
+/* Accept the responses to the requests of @reader, which have all completed. */
+static enum pyr_err requests_accept(struct served_reader *reader,
+                                    void *arg,
+                                    struct pyr_error *reterr)
 {
-    struct client *client = reader->table->client->client;
+    struct read_pass *pass = &reader->pass;
     enum pyr_err err = PYR_OK;
-    client_call_sync_all(client, reader->requests, count);
-    for (uint32_t index = 0; index < count; index++) {
+
+    for (uint32_t index = 0; index < pass->request_count; index++) {
         struct client_call *call = &reader->requests[index].call;
         const struct wire_table_entries *response = &call->response.as.table_entries;
         if (err != PYR_OK) {
             /* An earlier response has already made the read fail, so only release this one. */
         } else if (call->error.code != PYR_OK) {
-            err = err_set(reterr, call->error.code, "%s", call->error.message);
+            err = served_read_result(reader->table, call, reterr);
         } else if (call->response.kind != reader->requests[index].message.kind + 1) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
         } else {
-            cursor_note_version(reader, partitions[index], response);
-            served_observe(reader->table, partitions[index], response->version_end);
+            cursor_note_version(reader, pass->partitions[index], response);
+            served_observe(reader->table, pass->partitions[index], response->version_end);
         }
-        if (err == PYR_OK && steps->accept) {
-            err = steps->accept(reader, partitions[index], response, arg, reterr);
+        if (err == PYR_OK && pass->steps->accept) {
+            err = pass->steps->accept(reader, pass->partitions[index], response, arg, reterr);
         }
-        client_call_release(client, call);
+        client_call_release(reader->table->client->client, call);
     }
+    pass->request_count = 0;
     return err;
 }
 
@@ -234,44 +295,65 @@ static struct wire_table_query cursor_query(struct served_reader *reader, uint32
     return query;
 }
 
+/* Start the requests to the next partitions of the pass. */
+static enum pyr_err requests_start(struct served_reader *reader,
+                                   void *arg,
+                                   struct pyr_error *reterr)
+{
+    const struct served_table *table = reader->table;
+    struct read_pass *pass = &reader->pass;
+
+    while (pass->partition_next < table->partition_count && pass->request_count < CONCURRENT_MAX) {
+        uint32_t partition = pass->partition_next++;
+        struct client_request *request = &reader->requests[pass->request_count];
+        struct wire_table_query *query =
+            pass->steps->prepare(reader, partition, &request->message, arg);
+        if (!query) {
+            continue;
+        }
+        *query = cursor_query(reader, partition);
+        TRY(served_call_init(table, partition, &request->call, reterr));
+        request->call.prefers_replica = reader->options.level == PYR_LEVEL_LOCAL;
+        pass->partitions[pass->request_count++] = partition;
+        served_calls_start(&reader->calls, &request->call, &request->message);
+    }
+    return PYR_OK;
+}
+
 /* Perform a read on all partitions, several at a time: call the callbacks in @steps, with @arg, for
- * each partition. */
+ * each partition. In a polled table, return PYR_ERR_TIMEOUT instead of waiting; the next call with
+ * the same @steps continues. */
 static enum pyr_err read_partitions(struct served_reader *reader,
                                     const struct read_steps *steps,
                                     void *arg,
                                     struct pyr_error *reterr)
 {
-    const struct served_table *table = reader->table;
-    uint32_t partitions[CONCURRENT_MAX];
-    uint32_t count = 0;
+    struct read_pass *pass = &reader->pass;
+    enum pyr_err err = PYR_OK;
+    TRY(api_check_fork(reader->table->client, reterr));
     if (reader->pin_error.code != PYR_OK) {
         return err_set(reterr, reader->pin_error.code, "cannot pin the table: %s",
                        reader->pin_error.message);
     }
-    for (uint32_t partition = 0; partition < table->partition_count; partition++) {
-        struct client_request *request = &reader->requests[count];
-        struct wire_table_query *query = steps->prepare(reader, partition, &request->message, arg);
-        if (query) {
-            *query = cursor_query(reader, partition);
-            TRY(served_call_init(table, partition, &request->call, reterr));
-            request->call.prefers_replica = reader->options.level == PYR_LEVEL_LOCAL;
-            partitions[count++] = partition;
-        }
-        if (count == CONCURRENT_MAX || partition + 1 == table->partition_count) {
-            TRY(requests_run(reader, steps, arg, partitions, count, reterr));
-            count = 0;
-        }
+    if (pass->steps && pass->steps != steps) {
+        read_end(reader);
     }
-    return PYR_OK;
-}
 
-static struct bytes arena_copy(struct result_arena *arena, struct bytes bytes)
-{
-    uint8_t *copy = result_arena_alloc(arena, bytes.count, 1);
-    if (bytes.count > 0) {
-        memcpy(copy, bytes.data, bytes.count);
-    }
-    return (struct bytes){copy, bytes.count};
+    pass->steps = steps;
+    do {
+        if (pass->request_count == 0) {
+            err = requests_start(reader, arg, reterr);
+        }
+        if (err == PYR_OK && !served_calls_wait(&reader->calls)) {
+            return err_set(reterr, PYR_ERR_TIMEOUT,
+                           "the read is in progress; repeat the call after pyr_kv_poll");
+        }
+        if (err == PYR_OK) {
+            err = requests_accept(reader, arg, reterr);
+        }
+    } while (err == PYR_OK && pass->partition_next < reader->table->partition_count);
+    pass_end(reader);
+    return err;
 }
 
 /* Copy @response into a new page, or return NULL if out of memory. The response to a lookup has no
@@ -293,28 +375,18 @@ static struct page *page_copy(struct io *io,
     struct result_arena arena = {(uint8_t *)(page->rows + response->row_count),
                                  (uint8_t *)page->rows + bytes};
     *page = (struct page){.bytes = bytes, .row_count = response->row_count};
-    page->resume = arena_copy(&arena, response->resume);
+    page->resume = result_arena_bytes(&arena, response->resume);
     for (uint32_t index = 0; index < response->row_count; index++) {
         struct wire_table_entry row = response->rows[index];
-        row.key = arena_copy(&arena, keys ? keys[index].key : row.key);
-        row.value = arena_copy(&arena, row.value);
-        row.position = row.position.count > 0 ? arena_copy(&arena, row.position) : row.key;
+        row.key = result_arena_bytes(&arena, keys ? keys[index].key : row.key);
+        row.value = result_arena_bytes(&arena, row.value);
+        row.position = row.position.count > 0 ? result_arena_bytes(&arena, row.position) : row.key;
         page->rows[index] = row;
     }
     return page;
 }
 
 /* -- Lookups -- */
-
-/* The state of a lookup of several keys. `keys` is sorted by partition, and the result for keys[i]
- * goes to entries[slots[i]]. */
-struct lookup {
-    struct wire_table_key *keys;
-    size_t *slots;
-    struct pyr_kv_entry *entries;
-    size_t pending;
-    size_t bytes;
-};
 
 static struct wire_table_query *lookup_prepare(struct served_reader *reader,
                                                uint32_t partition,
@@ -349,8 +421,8 @@ static enum pyr_err lookup_accept(struct served_reader *reader,
     if (!page) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the result of a lookup");
     }
-    page->next = reader->found;
-    reader->found = page;
+    page->next = lookup->pages;
+    lookup->pages = page;
     for (const struct wire_table_entry *row = page->rows; row < page->rows + page->row_count;
          row++) {
         lookup->entries[lookup->slots[cursor->key_next++]] =
@@ -394,6 +466,52 @@ static void lookup_sort(struct served_reader *reader,
     }
 }
 
+/* Make a lookup of the @count @keys the read in progress. */
+static enum pyr_err lookup_begin(struct served_reader *reader,
+                                 const struct pyr_kv_key *keys,
+                                 size_t count,
+                                 struct pyr_error *reterr)
+{
+    struct lookup *lookup = nullptr;
+    size_t bytes = sizeof *lookup;
+
+    for (size_t index = 0; index < count; index++) {
+        TRY(served_check_key(keys[index].bytes, reterr));
+        bytes += sizeof *lookup->keys + sizeof *lookup->slots + sizeof *lookup->entries +
+                 keys[index].bytes;
+    }
+    lookup = io_alloc_raw(reader->io, bytes, alignof(struct lookup));
+    if (!lookup) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a lookup");
+    }
+    struct result_arena arena = {(uint8_t *)(lookup + 1), (uint8_t *)lookup + bytes};
+    *lookup = (struct lookup){.count = count, .pending = count};
+    lookup->keys = result_arena_alloc(&arena, count, sizeof *lookup->keys);
+    lookup->slots = result_arena_alloc(&arena, count, sizeof *lookup->slots);
+    lookup->entries = result_arena_alloc(&arena, count, sizeof *lookup->entries);
+    lookup_sort(reader, keys, lookup);
+    for (size_t index = 0; index < count; index++) {
+        lookup->keys[index].key = result_arena_bytes(&arena, lookup->keys[index].key);
+    }
+    reader->lookup = lookup;
+    return PYR_OK;
+}
+
+/* Return whether @lookup, which may be NULL, is for the @count @keys. */
+static bool lookup_matches(const struct lookup *lookup, const struct pyr_kv_key *keys, size_t count)
+{
+    if (!lookup || lookup->count != count) {
+        return false;
+    }
+    for (size_t index = 0; index < count; index++) {
+        const struct pyr_kv_key *key = &keys[lookup->slots[index]];
+        if (!bytes_equal(lookup->keys[index].key, (struct bytes){key->data, key->bytes})) {
+            return false;
+        }
+    }
+    return true;
+}
+
 enum pyr_err served_get_many(struct served_reader *reader,
                              const struct pyr_kv_key *keys,
                              size_t count,
@@ -401,30 +519,31 @@ enum pyr_err served_get_many(struct served_reader *reader,
                              struct pyr_error *reterr)
 {
     static const struct read_steps steps = {lookup_prepare, lookup_accept};
-    for (size_t index = 0; index < count; index++) {
-        TRY(served_check_key(keys[index].bytes, reterr));
-    }
     if (count == 0) {
         return PYR_OK;
     }
-    struct lookup lookup = {.entries = ret_entries, .pending = count};
-    lookup.keys = io_alloc_raw(reader->io, count * (sizeof *lookup.keys + sizeof *lookup.slots),
-                               alignof(struct wire_table_key));
-    if (!lookup.keys) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a lookup");
+    if (!lookup_matches(reader->lookup, keys, count)) {
+        read_end(reader);
+        TRY(lookup_begin(reader, keys, count, reterr));
     }
-    lookup.slots = (void *)(lookup.keys + count);
-    lookup_sort(reader, keys, &lookup);
-    /* Free the results of the previous lookup only after this one, because the caller's keys may
-     * point into them. */
-    struct page *previous = reader->found;
-    reader->found = nullptr;
+    struct lookup *lookup = reader->lookup;
     enum pyr_err err = PYR_OK;
-    while (lookup.pending > 0 && err == PYR_OK) {
-        err = read_partitions(reader, &steps, &lookup, reterr);
+    while (lookup->pending > 0 && err == PYR_OK) {
+        err = read_partitions(reader, &steps, lookup, reterr);
     }
-    pages_free(reader->io, previous);
-    io_free(reader->io, lookup.keys);
+    if (read_is_waiting(reader, err)) {
+        return err;
+    }
+
+    if (err == PYR_OK) {
+        memcpy(ret_entries, lookup->entries, count * sizeof *ret_entries);
+    }
+    /* Free the results of the previous lookup only now, because the caller's keys may point into
+     * them. */
+    pages_free(reader->io, reader->found);
+    reader->found = lookup->pages;
+    lookup->pages = nullptr;
+    read_end(reader);
     return err;
 }
 
@@ -511,13 +630,12 @@ static enum pyr_err scan_begin(struct served_reader *reader,
                                uint64_t *estimate,
                                struct pyr_error *reterr)
 {
-    /* Keep the current page of the previous scan for now, because the bounds in @range may point
-     * into the last entry that it returned. */
     struct page *previous = reader->current ? reader->current->page : nullptr;
     if (previous) {
         reader->current->page = nullptr;
     }
     served_scan_end(reader);
+    reader->previous = previous;
     reader->range = *range;
     int32_t only = served_range_partition(reader->table, range);
     bool is_short = range->limit > 0 && range->limit < PAGE_ROWS_FIRST;
@@ -526,7 +644,9 @@ static enum pyr_err scan_begin(struct served_reader *reader,
         reader->cursors[index].rows_max = is_short ? (uint32_t)range->limit : PAGE_ROWS_FIRST;
     }
     enum pyr_err err = read_partitions(reader, &scan_steps, estimate, reterr);
-    io_free(reader->io, previous);
+    if (read_is_waiting(reader, err)) {
+        return PYR_OK; /* served_next continues the read. */
+    }
     if (err != PYR_OK || estimate) {
         served_scan_end(reader);
     }
@@ -546,6 +666,7 @@ enum pyr_err served_estimate(struct served_reader *reader,
                              struct pyr_error *reterr)
 {
     uint64_t count = 0;
+    TRY(served_check_blocking(reader->table, "make an estimate", reterr));
     TRY(scan_begin(reader, range, &count, reterr));
     *ret_count = count;
     return PYR_OK;
@@ -563,8 +684,11 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
         while (err == PYR_OK && cursor->has_more && !cursor_has_row(cursor)) {
             err = read_partitions(reader, &scan_steps, nullptr, reterr);
         }
-        if (err != PYR_OK) {
+        if (err != PYR_OK && !read_is_waiting(reader, err)) {
             served_scan_end(reader);
+        }
+        if (err != PYR_OK) {
+            reader->current = nullptr;
             return nullptr;
         }
         if (!cursor_has_row(cursor)) {
@@ -584,6 +708,9 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
 
 void served_scan_end(struct served_reader *reader)
 {
+    read_end(reader);
+    io_free(reader->io, reader->previous);
+    reader->previous = nullptr;
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
         struct cursor *cursor = &reader->cursors[index];
         io_free(reader->io, cursor->page);
@@ -665,6 +792,7 @@ enum pyr_err served_versions(struct served_reader *reader,
 
 void served_set_pinned(struct served_reader *reader, bool is_pinned)
 {
+    read_end(reader);
     reader->is_pinned = is_pinned;
     reader->pin_error.code = PYR_OK;
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
@@ -676,7 +804,11 @@ int64_t served_pin(struct served_reader *reader)
 {
     struct pyr_error error;
     served_set_pinned(reader, true);
-    if (served_versions(reader, nullptr, &error) != PYR_OK) {
+    enum pyr_err err = served_versions(reader, nullptr, &error);
+    if (read_is_waiting(reader, err)) {
+        return 0;
+    }
+    if (err != PYR_OK) {
         reader->pin_error = error;
         /* Pinning has failed. Version 0 is a safe result, because an application that watches for
          * changes from there misses none. */
@@ -706,6 +838,7 @@ enum pyr_err served_stat(struct served_table *table,
                          struct wire_table_stat_response *ret_stat,
                          struct pyr_error *reterr)
 {
+    TRY(served_check_blocking(table, "read statistics or open a view", reterr));
     struct wire_message message = served_stat_request(table, partition, level);
     struct client_call call;
     TRY(served_call_init(table, partition, &call, reterr));
@@ -723,6 +856,7 @@ enum pyr_err served_events_done(struct served_table *table,
                                 int64_t version,
                                 struct pyr_error *reterr)
 {
+    TRY(served_check_blocking(table, "release events", reterr));
     struct client *client = table->client->client;
     const struct pyr_kv_read_options options = {.level = PYR_LEVEL_LEADER};
     struct wire_message message = {

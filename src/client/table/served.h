@@ -13,6 +13,10 @@
  * partition. The write is resent with the same numbers until a leader gives a final result, so that
  * the log recognizes duplicates.
  *
+ * Connecting, reading and writing each keep their state between their requests (struct
+ * served_calls). A blocking table waits for the responses. A polled one returns to the application
+ * instead, whose next call continues from that state.
+ *
  * Invariants:
  *   CLI-4  a session has at most one write in flight, and is reused only after a final result
  *   CLI-5  a read through a table handle sees every version that the handle has written or seen
@@ -20,9 +24,11 @@
  */
 #pragma once
 
+#include <semaphore.h>
 #include <stdatomic.h>
 
 #include "client/api.h"
+#include "io/notifier.h"
 #include "record/table_indexes.h"
 
 struct served_reader;
@@ -37,29 +43,66 @@ struct served_partition {
     _Atomic int64_t version_seen;
 };
 
-/* A client's handle for a key-value table that the cluster serves. Any number of threads can use
- * it, because its only mutable field, version_seen in each partition, is atomic. */
+/* The calls that one operation on a table has started together. */
+struct served_calls {
+    struct served_table *table;
+    sem_t done;     /* Posted by each call that completes. */
+    uint32_t count; /* The calls whose post has not been received. */
+};
+
+/* A client's handle for a key-value table that the cluster serves. Unless it is polled, any number
+ * of threads can use it, because its only mutable field, version_seen in each partition, is
+ * atomic. */
 struct served_table {
     struct pyr_client *client;
-    struct client_topic *topic;
+    struct api_handle handle;
+    char name[TOPIC_NAME_BYTES_MAX + 1];
     enum pyr_level level;
+    uint32_t timeout_ms; /* 0: the client's timeout. */
+    bool is_polled;
+
+    /* These are zero until the table has connected. */
+    struct client_topic *topic;
     enum pyr_table_partitioner partitioner;
     struct table_indexes indexes;
     uint32_t partition_count;
-    struct served_partition partitions[];
+    struct served_partition *partitions;
+
+    struct client_call connect; /* The request for the table's metadata. */
+    struct served_calls connecting;
+
+    /* For a polled table. */
+    pthread_mutex_t lock; /* Guards `notifier`. */
+    struct notifier notifier;
+    struct list writes; /* The writes in progress, oldest first. */
+    uint32_t write_count;
+    bool is_closing;
 };
 
 /* -- Tables -- */
 
-/** Connect to the table @name. The caller must close it with served_close. */
-enum pyr_err served_connect(struct pyr_client *client,
-                            const char *name,
-                            enum pyr_level level,
-                            struct served_table **ret_table,
-                            struct pyr_error *reterr);
+/** Open the table @name, and connect to it unless it is polled. @options may be NULL. The caller
+ * must close the table with served_close. */
+enum pyr_err served_open(struct pyr_client *client,
+                         const char *name,
+                         const struct pyr_kv_options *options,
+                         struct served_table **ret_table,
+                         struct pyr_error *reterr);
 
-/** Free @table. */
+/** Connect to @table, unless that is done. PYR_ERR_TIMEOUT: the polled table is still connecting.
+ * After any other error, the next call starts again. */
+enum pyr_err served_connect(struct served_table *table, struct pyr_error *reterr);
+
+/** Give up the writes of @table that are in progress, and free it. */
 void served_close(struct served_table *table);
+
+/** Return PYR_ERR_INVALID if @table is polled, because @action would block. */
+enum pyr_err served_check_blocking(const struct served_table *table,
+                                   const char *action,
+                                   struct pyr_error *reterr);
+
+/** Implement pyr_kv_poll for the polled @table. */
+enum pyr_err served_poll(struct served_table *table, int64_t timeout_ms, struct pyr_error *reterr);
 
 /** Return the number of the partition of @table that holds @key. */
 uint32_t served_partition(const struct served_table *table, struct bytes key);
@@ -82,6 +125,30 @@ void served_observe(struct served_table *table, uint32_t partition, int64_t vers
  * table's keys. */
 enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr);
 
+/* -- Calls -- */
+
+/** Prepare @calls for an operation on @table. It needs no cleanup. */
+void served_calls_init(struct served_calls *calls, struct served_table *table);
+
+/** Start @call with @message as one of @calls. If that fails, the call completes with the error. If
+ * @message is NULL, it completes at once. */
+void served_calls_start(struct served_calls *calls,
+                        struct client_call *call,
+                        struct wire_message *message);
+
+/** Wait for all of @calls, and return true. For a polled table, return false instead of waiting. */
+bool served_calls_wait(struct served_calls *calls);
+
+/** Wait for all of @calls, which the caller has canceled or abandoned, even if the table is polled.
+ * This takes only as long as the client's threads need. */
+void served_calls_drain(struct served_calls *calls);
+
+/** Return the error of the completed read @call of @table. For a polled table, it is never
+ * PYR_ERR_TIMEOUT, which would tell the application to keep waiting. */
+enum pyr_err served_read_result(const struct served_table *table,
+                                const struct client_call *call,
+                                struct pyr_error *reterr);
+
 /* -- Writing -- */
 
 /* The keys and ranges that a transaction has read; see kv/engine.h. */
@@ -102,14 +169,21 @@ struct kv_write_call {
      * only key, and *sum receives the counter's new value. */
     int64_t *sum;
     int64_t amount;
+    /* For a polled table: the callback that gets the result, and its argument. */
+    pyr_delivered *delivered;
+    void *ctx;
 };
 
-/** Apply the atomic write @call to @table exactly once, even if it must be retried. Blocks.
- * @ret_receipt may be NULL. */
+/** Apply the atomic write @call to @table exactly once, even if it must be retried. Blocks,
+ * unless @call has a callback. @ret_receipt may be NULL. */
 enum pyr_err served_write(struct served_table *table,
                           const struct kv_write_call *call,
                           struct pyr_receipt *ret_receipt,
                           struct pyr_error *reterr);
+
+/** Continue the writes of the polled @table, and run the callbacks of the finished ones. If it is
+ * closing, finish all of them. */
+void served_writes_advance(struct served_table *table);
 
 /* -- Reading -- */
 
@@ -231,7 +305,8 @@ enum pyr_err served_events_done(struct served_table *table,
 
 /** Open a watch, which is a feed of all changes to @table. @positions has the version (log offset)
  * to start from in each partition. The watch keeps that array up to date, so the array must outlive
- * it. The caller must close the watch with served_watch_close. */
+ * it. The watch of a polled table finishes opening in served_watch_next. The caller must close the
+ * watch with served_watch_close. */
 enum pyr_err served_watch_open(struct served_table *table,
                                int64_t *positions,
                                struct served_watch **ret_watch,

@@ -50,6 +50,7 @@ struct served_watch {
     struct pyr_consumer *consumer;
     int64_t *positions;     /* The caller's array of resume positions, one for each partition. */
     struct pyr_batch batch; /* The records that the watch's consumer returned from its last poll. */
+    uint32_t started_count; /* The partitions whose start position has been applied. */
     size_t returned;        /* The number of records of `batch` that have been processed. */
     /* The change that was last removed from the held-back changes. It stays allocated, because the
      * application may still be using it. */
@@ -109,7 +110,6 @@ static void check_start(struct served_watch *watch, uint32_t partition)
     if (served_call_init(watch->table, partition, &watch->check, nullptr) != PYR_OK) {
         return;
     }
-    watch->check.deadline_ns = client_deadline_ns(client, 0);
     watch->check.done = check_done;
     watch->check.ctx = watch;
     watch->is_check_in_flight = true;
@@ -139,22 +139,29 @@ static bool check_wait(struct served_watch *watch, uint64_t deadline_ns)
     }
 }
 
+/* Start @partition at its position, which the consumer has looked up. PYR_ERR_TIMEOUT: call
+ * again. */
 static enum pyr_err partition_start(struct served_watch *watch,
                                     uint32_t partition,
+                                    uint64_t deadline_ns,
                                     struct pyr_error *reterr)
 {
     struct watched_partition *state = &watch->partitions[partition];
 
+    if (watch->positions[partition] == PYR_READ_END) {
+        watch->positions[partition] = client_reader_offset(reader_of(watch, partition));
+    }
     state->snapshot = served_snapshot_decode(watch->positions[partition]);
     int64_t start = state->snapshot.start;
-    watch->consumer->needs_tombstones = start != PYR_READ_FIRST;
-    TRY(pyr_consumer_assign(watch->consumer, client_topic_name(watch->table->topic),
-                            (int32_t)partition, start, -1, reterr));
     state->epoch = -1;
     bool has_open_transactions = start < state->snapshot.end;
     if (has_open_transactions) {
-        check_start(watch, partition);
-        (void)check_wait(watch, IO_TIME_NEVER);
+        if (!watch->is_checking) {
+            check_start(watch, partition);
+        }
+        if (!check_wait(watch, deadline_ns)) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out opening the watch");
+        }
         state->epoch = uncompacted_epoch(watch, partition, &watch->check);
     }
     if (state->epoch >= 0) {
@@ -162,6 +169,46 @@ static enum pyr_err partition_start(struct served_watch *watch,
         state->is_unfiltered = true;
         state->read_end = start;
         client_reader_set_unfiltered(reader_of(watch, partition), true, start);
+    }
+    return PYR_OK;
+}
+
+/* Finish opening @watch, unless that is done. After an error, the next call continues. */
+static enum pyr_err watch_start(struct served_watch *watch,
+                                int64_t timeout_ms,
+                                struct pyr_error *reterr)
+{
+    struct pyr_consumer *consumer = watch->consumer;
+    uint32_t count = watch->table->partition_count;
+    if (watch->started_count == count) {
+        return PYR_OK;
+    }
+    TRY(api_check_fork(consumer->client, reterr));
+    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
+
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        source->is_awaited = !client_reader_is_resolved(source->reader); /* Repeat a failed one. */
+    }
+    TRY(assignments_wait(consumer, &consumer->poll_notifier, deadline_ns, reterr));
+    if (consumer->source_count != count) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "table '%s' was deleted", watch->table->name);
+    }
+    for (; watch->started_count < count; watch->started_count++) {
+        TRY(partition_start(watch, watch->started_count, deadline_ns, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Assign all partitions to the consumer of @watch, without waiting. */
+static enum pyr_err partitions_assign(struct served_watch *watch, struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < watch->table->partition_count; index++) {
+        int64_t start = served_snapshot_decode(watch->positions[index]).start;
+        watch->consumer->needs_tombstones = start != PYR_READ_FIRST;
+        enum pyr_err err = pyr_consumer_assign(watch->consumer, watch->table->name, (int32_t)index,
+                                               start, 0, reterr);
+        TRY(err == PYR_ERR_TIMEOUT ? PYR_OK : err);
     }
     return PYR_OK;
 }
@@ -182,14 +229,11 @@ enum pyr_err served_watch_open(struct served_table *table,
     watch->held_bytes_left = CLIENT_WATCH_BYTES_MAX;
     struct pyr_consumer_options options = {.level = table->level};
     enum pyr_err err = pyr_consumer_open(table->client, &options, &watch->consumer, reterr);
-    for (uint32_t index = 0; index < table->partition_count && err == PYR_OK; index++) {
-        if (positions[index] == PYR_READ_END) {
-            err = client_find_offset(table->client->client, table->partitions[index].route,
-                                     CLIENT_POSITION_END, 0, &positions[index], reterr);
-        }
-        if (err == PYR_OK) {
-            err = partition_start(watch, index, reterr);
-        }
+    if (err == PYR_OK) {
+        err = partitions_assign(watch, reterr);
+    }
+    if (err == PYR_OK && !table->is_polled) {
+        err = watch_start(watch, client_wait_ms(table->client->client, table->timeout_ms), reterr);
     }
     if (err != PYR_OK) {
         served_watch_close(watch);
@@ -433,8 +477,9 @@ enum pyr_err served_watch_next(struct served_watch *watch,
                                struct pyr_error *reterr)
 {
     struct io *io = watch->table->client->io;
+    uint64_t start_ns = timeout_ms > 0 ? io_now_mono_ns(io) : 0;
+    TRY(watch_start(watch, timeout_ms, reterr));
     const struct pyr_record *change = batch_next_change(watch);
-    uint64_t start_ns = change ? 0 : io_now_mono_ns(io);
 
     while (!change) {
         int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_PER_MS);
