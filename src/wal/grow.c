@@ -42,9 +42,18 @@
 /* As the limit on the zeros that a job writes: the new space needs none. */
 #define ZEROS_NONE UINT64_MAX
 
-void wal_limit_files(struct wal *wal, uint64_t limit_bytes, uint64_t oversize_bytes)
+/* Return the lower of two limits, of which 0 stands for none. */
+static uint64_t lower_limit(uint64_t first, uint64_t second)
+{
+    return first == 0 || (second > 0 && second < first) ? second : first;
+}
+
+static void apply_limits(struct wal *wal)
 {
     struct wal_growth *growth = &wal->growth;
+    uint64_t limit_bytes = lower_limit(growth->by_load.bytes, growth->by_space.bytes);
+    uint64_t oversize_bytes =
+        lower_limit(growth->by_load.oversize_bytes, growth->by_space.oversize_bytes);
     ASSERT(limit_bytes % WAL_GROWTH_UNIT_BYTES == 0);
 
     growth->limit_bytes = limit_bytes < wal->identity.file_bytes ? limit_bytes : 0;
@@ -54,6 +63,12 @@ void wal_limit_files(struct wal *wal, uint64_t limit_bytes, uint64_t oversize_by
     growth->oversize_bytes = oversize_bytes;
 }
 
+void wal_limit_files(struct wal *wal, uint64_t limit_bytes, uint64_t oversize_bytes)
+{
+    wal->growth.by_load = (struct wal_file_limit){limit_bytes, oversize_bytes};
+    apply_limits(wal);
+}
+
 void wal_set_free_space(struct wal *wal, uint64_t bytes)
 {
     uint64_t initial = wal->options.file_bytes_initial;
@@ -61,7 +76,8 @@ void wal_set_free_space(struct wal *wal, uint64_t bytes)
     uint64_t limit = MAX(bytes / WAL_FILE_SHARE, MIN(share, WAL_FILE_BYTES_SMALL));
 
     limit = limit > initial ? align_down(limit, WAL_GROWTH_UNIT_BYTES) : initial;
-    wal_limit_files(wal, limit, MAX(2 * share, initial));
+    wal->growth.by_space = (struct wal_file_limit){limit, MAX(2 * share, initial)};
+    apply_limits(wal);
 }
 
 bool wal_needs_checkpoint_to_shrink(const struct wal *wal)

@@ -98,9 +98,18 @@ struct wal_sync {
     uint64_t start_ns;     /* When the sync of the first file was submitted. */
 };
 
+/* The length to which WAL files may grow, and that above which they shrink. */
+struct wal_file_limit {
+    uint64_t bytes;
+    uint64_t oversize_bytes;
+};
+
 /* State for extending WAL files that are not yet full size (grow.c). It uses the same background
  * job as file creation (prealloc.c). */
 struct wal_growth {
+    /* The limits that the load and the free space have set, or zeros. The lower ones apply. */
+    struct wal_file_limit by_load;
+    struct wal_file_limit by_space;
     struct wal_prepare step;
     struct wal_file *file;   /* The WAL file that is being resized. */
     uint64_t limit_bytes;    /* Files grow to this length; 0 if they may reach their full size. */
