@@ -50,7 +50,7 @@ class FillCompacted(unittest.TestCase):
         harness.wait_for("the compaction", is_compacted, 120)
 
     def start(self):
-        """Make a backup, and then compact away ten of its keys."""
+        """Make a backup, and then compact away half of its keys."""
         self.cluster = self.enterContext(harness.Cluster(1, with_proxy=False))
         self.cluster.start()
         self.backup = self.cluster.directory / "backup"
@@ -59,6 +59,9 @@ class FillCompacted(unittest.TestCase):
         self.succeed("backup", "create", self.backup)
         self.write(KEYS[:10], "")
         self.compact_until(lambda data: data.count(b"first-") == 30)
+        # A log counts as compacted only once a whole compaction has ended. The start of the next one proves that.
+        self.write(KEYS[10:20], "")
+        self.compact_until(lambda data: data.count(b"first-") == 20)
 
     def damage(self):
         """Destroy the start of the first segment."""
