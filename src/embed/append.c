@@ -79,6 +79,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
         partition_append(log->partition, log->sealed_bytes, log->batch_opened_ns, &offset, reterr);
     TRY(log->seal_err);
     ASSERT(offset == assigned_offset); /* EMB-4 */
+    log->store->disk.credit_bytes -= (int64_t)log->sealed_bytes;
     log->is_sealed = false;
     list_remove(&log->link);
     return PYR_OK;
@@ -332,6 +333,16 @@ static void record_space_wait(struct pyr_log *log, const struct request *request
     slow_log_add(log->store->slow_log, &trace);
 }
 
+static bool only_deletes(const struct pyr_log *log, const struct request *request)
+{
+    for (size_t index = 0; index < request->count; index++) {
+        if (request->records[index].value) {
+            return false;
+        }
+    }
+    return log->options.is_compacted;
+}
+
 /* Add the records to a batch, blocking while the buffers are full. The caller holds the store lock,
  * which is released while waiting. */
 static enum pyr_err add_records(struct pyr_log *log,
@@ -339,6 +350,10 @@ static enum pyr_err add_records(struct pyr_log *log,
                                 struct pyr_error *reterr)
 {
     struct pyr_store *store = log->store;
+    if (store->disk.credit_bytes < (int64_t)request->bytes_max) {
+        TRY(store_make_disk_space(store, request->bytes_max, only_deletes(log, request), reterr));
+    }
+
     uint64_t waiting_since_ns = 0;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {

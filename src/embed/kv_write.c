@@ -285,6 +285,10 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     bool is_due = err == PYR_OK;
     while (is_due) {
         err = write_once(kv, call, ret_receipt, reterr);
+        if (err == PYR_ERR_DISK_FULL) { /* Give up the snapshot and the tombstones. */
+            kv_remove_snapshot(kv);
+            err = write_once(kv, call, ret_receipt, reterr);
+        }
         if (err == PYR_ERR_NO_MEMORY) { /* KV-20: this attempt defragments the table first. */
             uint64_t failures = io_failed_allocations(kv->engine.io);
             err = write_once(kv, call, ret_receipt, reterr);

@@ -4,6 +4,7 @@ embed_sources = files(
   'backup.c',
   'catalog.c',
   'delete.c',
+  'disk_space.c',
   'find_time.c',
   'kv_disk.c',
   'kv_open.c',

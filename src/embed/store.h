@@ -79,6 +79,13 @@ struct waiter {
     struct waiter *next;   /* The next completed waiter to wake. */
 };
 
+/* The free disk space, as of the last store_measure_disk(). */
+struct store_disk {
+    int64_t free_bytes; /* Less the records that are still only in the write cache. */
+    int64_t reserve_bytes;
+    int64_t credit_bytes; /* How much may still be appended before the next measurement. */
+};
+
 struct pyr_store {
     struct io *io;
     struct io_loop *loop;
@@ -113,6 +120,7 @@ struct pyr_store {
     struct list open_batches; /* The logs that have an open batch. */
     struct io_timer linger_timer;
     struct list logs; /* The open logs. */
+    struct store_disk disk;
 };
 
 /** Acquire the store lock. */
@@ -160,6 +168,18 @@ uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms);
 /** Ensure that some thread will run the event loop for the I/O or timer that was just started
  * (EMB-2). The caller holds the store lock. */
 void store_ensure_driver(struct pyr_store *store);
+
+/* -- Disk space. The caller holds the store lock. -- */
+
+/** Update store->disk, and tell the shards how much space they may use. */
+void store_measure_disk(struct pyr_store *store);
+
+/** Check that the disk has space for an append of @bytes, and compact the logs if not. The store
+ * lock is released meanwhile. Returns PYR_ERR_DISK_FULL if that frees too little. */
+enum pyr_err store_make_disk_space(struct pyr_store *store,
+                                   size_t bytes,
+                                   bool only_deletes,
+                                   struct pyr_error *reterr);
 
 /* -- Shards -- */
 

@@ -190,6 +190,7 @@ enum pyr_err store_shards_open(struct pyr_store *store,
     TRY(shards_open(store, &shard_options, &report, reterr));
     TRY(dir_set_ready(&store->dir, reterr));
     reshard_remove_old_wals(&store->dir);
+    store_measure_disk(store);
     recovery_fill(store, &report, io_now_mono_ns(store->io) - begin_ns);
     struct strbuf text = strbuf_of(store->description, sizeof store->description);
     strbuf_put(&text, shard_describe(store->shards[0]));

@@ -329,7 +329,8 @@ static int file_posix_space(struct io *io, const char *path, struct io_space *re
     if (TEMP_FAILURE_RETRY(fd == AT_FDCWD ? statfs(path, &info) : fstatfs(fd, &info)) != 0) {
         return errno;
     }
-    *ret_space = (struct io_space){.free_bytes = (uint64_t)info.f_bavail * (uint64_t)info.f_frsize,
+    *ret_space = (struct io_space){.total_bytes = (uint64_t)info.f_blocks * (uint64_t)info.f_frsize,
+                                   .free_bytes = (uint64_t)info.f_bavail * (uint64_t)info.f_frsize,
                                    .free_inodes = info.f_ffree,
                                    .total_inodes = info.f_files,
                                    .frees_late = (uint32_t)info.f_type == BTRFS_SUPER_MAGIC};

@@ -266,6 +266,7 @@ void io_entries_free(struct io *io, struct io_entries *entries);
 [[nodiscard]] int io_stat(struct io *io, const char *path, struct io_stat *ret_stat);
 
 struct io_space {
+    uint64_t total_bytes; /* 0 if unknown. */
     uint64_t free_bytes;
     uint64_t free_inodes;
     uint64_t total_inodes; /* 0 if the file system has no limit. */

@@ -59,6 +59,27 @@ class DiskBudget(unittest.TestCase):
         self.start(256 * MIB, {"topics.defaults.retention_ms": "7d"})
         self.assertIn("compacted (latest record per key)", self.cluster.type("topic", "alter", "--compact", "bulk").stdout)
 
+    @harness.nightly
+    def test_a_third_of_the_disk(self):
+        """disk budget: a table of a third of the disk keeps taking overwrites, and a full one can be emptied"""
+        self.start(256 * MIB, {"limits.disk": "64MiB"}, count=3, partitions=1)
+        self.cluster.type("kv", "create", "--partitions=1", "users").check_returncode()
+        value = "x" * (64 * MIB // 3 // RECORD_COUNT)
+
+        def put_all(prefix, *options):
+            lines = "".join(json.dumps({"key": f"{prefix}{key}", "value": value}) + "\n" for key in range(RECORD_COUNT))
+            return self.cluster.type("kv", "import", *options, "users", lines=lines)
+
+        for _ in range(4):
+            put_all("a").check_returncode()
+        self.assertIn("is full", put_all("b", "--timeout=5s").stderr + put_all("c", "--timeout=5s").stderr)
+
+        self.cluster.type("kv", "del", "users", "a0").check_returncode()
+        tombstones = "".join(f"{prefix}{key}:\n" for prefix in "abc" for key in range(RECORD_COUNT))
+        self.cluster.type("produce", "--compression=none", "-K:", "-Z", "users", lines=tombstones).check_returncode()
+        self.assertEqual(self.cluster.type("kv", "scan", "users").stdout, "")
+        put_all("d").check_returncode()
+
     def check_edge(self, count):
         self.start(256 * MIB, EDGE | {"limits": EDGE["limits"] | {"disk": "96MiB"}}, count)
         self.cluster.type("kv", "create", "users").check_returncode()

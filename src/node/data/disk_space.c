@@ -17,8 +17,6 @@
 
 #define MEASURE_INTERVAL_NS_MAX (60 * NS_PER_S)
 
-#define RESERVE_BYTES_MIN (16 * MIB)
-#define RESERVE_BYTES_MAX GIB
 #define BALLAST_BYTES_MIN (512 * KIB)
 /* The ballast file reserves disk space, which the node frees when the disk is full. A running node
  * does not shrink the file below this size, so that there is still space to free at the next
@@ -27,14 +25,6 @@
 
 /* With less free space on its own device, the WAL may be unable to take the largest batch. */
 #define WAL_DEVICE_FREE_BYTES_MIN BATCH_BYTES_MAX
-
-static int64_t default_reserve(uint64_t total_bytes)
-{
-    int64_t bytes = MAX((int64_t)(total_bytes / 64), RESERVE_BYTES_MIN);
-
-    bytes = MIN(bytes, (int64_t)(total_bytes / 8));
-    return MIN(bytes, RESERVE_BYTES_MAX);
-}
 
 void disk_space_configure(struct disk_space *space,
                           uint64_t volume_bytes,
@@ -46,7 +36,7 @@ void disk_space_configure(struct disk_space *space,
     uint64_t total_bytes = is_limited ? (uint64_t)limit_bytes : volume_bytes;
 
     *space = (struct disk_space){
-        .reserve_bytes = reserve_bytes > 0 ? reserve_bytes : default_reserve(total_bytes),
+        .reserve_bytes = reserve_bytes > 0 ? reserve_bytes : shard_default_reserve(total_bytes),
         .total_bytes = total_bytes,
         .is_limited = is_limited,
         .budget_limit_bytes = is_limited ? limit_bytes : INT64_MAX,
@@ -303,7 +293,7 @@ void disk_space_step(struct broker_shard *broker)
         broker->disk_use = use;
     }
     shard_set_space(broker->shard, space->total_bytes,
-                    (uint64_t)default_reserve(space->total_bytes), spare_bytes(space),
+                    (uint64_t)shard_default_reserve(space->total_bytes), spare_bytes(space),
                     is_below(space, disk_space_low_bytes(space)));
     if (dir_has_wal_dir(broker->node->dir)) {
         shard_set_wal_space(broker->shard, space->wal_spare_bytes);

@@ -34,3 +34,9 @@ bool partition_poll_roll(struct partition *partition, int64_t offset_end);
 /** Like partition_poll_roll, but also compact those segments, and remove the tombstones that
  * partition_purge_below() allows. */
 bool partition_poll_compaction(struct partition *partition, int64_t offset_end);
+
+/** Return whether @shard has a compacted log. */
+bool shard_has_compacted_log(const struct shard *shard);
+
+/** Like partition_poll_compaction, for all records of all compacted logs of @shard. */
+bool shard_poll_compactions(struct shard *shard);

@@ -667,6 +667,28 @@ bool partition_poll_compaction(struct partition *partition, int64_t offset_end)
     return !partition->compaction.job;
 }
 
+bool shard_has_compacted_log(const struct shard *shard)
+{
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        if (at->options.is_compacted) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool shard_poll_compactions(struct shard *shard)
+{
+    bool is_done = true;
+
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        if (at->options.is_compacted && !partition_poll_compaction(at, at->offset_committed)) {
+            is_done = false;
+        }
+    }
+    return is_done;
+}
+
 static void compactions_continue(struct shard *shard)
 {
     /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its

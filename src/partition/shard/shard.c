@@ -310,6 +310,16 @@ struct shard_disk_use shard_disk_use(const struct shard *shard)
                                    .is_failing = shard->is_disk_full};
 }
 
+int64_t shard_default_reserve(uint64_t total_bytes)
+{
+    constexpr int64_t RESERVE_BYTES_MIN = 16 * MIB;
+    constexpr int64_t RESERVE_BYTES_MAX = GIB;
+    int64_t bytes = MAX((int64_t)(total_bytes / 64), RESERVE_BYTES_MIN);
+
+    bytes = MIN(bytes, (int64_t)(total_bytes / 8));
+    return MIN(bytes, RESERVE_BYTES_MAX);
+}
+
 void shard_set_wal_space(struct shard *shard, uint64_t spare_bytes)
 {
     wal_set_free_space(shard->wal, spare_bytes / shard->dir->shards);

@@ -180,6 +180,9 @@ enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
  * full. */
 struct shard_disk_use shard_disk_use(const struct shard *shard);
 
+/** Return how much of a disk of @total_bytes is kept free, unless a setting says otherwise. */
+int64_t shard_default_reserve(uint64_t total_bytes);
+
 /** Tell @shard about its disk. @total_bytes is the disk's size, and @reserve_bytes is the part that
  * the node keeps free. These two limit the size of segments, and are 0 if unknown. @spare_bytes is
  * the space that all shards together may still use, and limits preallocation. While @is_low is

@@ -317,3 +317,116 @@ TEST(full, keeps_a_table_consistent_with_its_log)
     check_full(fill_table, PYR_SYNC_ALWAYS, 4, 38436);
     check_full(fill_table, PYR_SYNC_ALWAYS, 4, 100000);
 }
+
+/* -- The reserve for compaction (embed/disk_space.c) -- */
+
+enum { THIRD_OF_DISK_BYTES = (32 << 20) / 3, KEYS_PER_WRITE = 50 };
+
+struct small_table {
+    const struct full *full;
+    struct pyr_store *store;
+    struct pyr_kv *kv;
+    struct pyr_error error;
+};
+
+static void small_table_open(struct small_table *table)
+{
+    const struct pyr_kv_options options = {.sync = table->full->sync};
+    const char *path = embed_path(table->full->dir, "data");
+
+    CHECK_OK(pyr_store_open(path, nullptr, &table->store, &table->error), table->error);
+    CHECK_OK(pyr_kv_open(table->store, "table", &options, &table->kv, &table->error), table->error);
+}
+
+static void small_table_close(struct small_table *table)
+{
+    CHECK_CLOSE(table->kv);
+    CHECK_CLOSE(table->store);
+}
+
+static struct small_table small_table_create(const struct full *full)
+{
+    struct small_table table = {.full = full};
+
+    (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
+    disk_make(full->dir);
+    CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
+    small_table_open(&table);
+    return table;
+}
+
+/* Put or delete the KEYS_PER_WRITE keys of @group. */
+static enum pyr_err write_group(struct small_table *table, uint64_t group, bool is_delete)
+{
+    static const char value[1000];
+    uint64_t keys[KEYS_PER_WRITE];
+    struct pyr_kv_change changes[KEYS_PER_WRITE];
+
+    for (size_t index = 0; index < KEYS_PER_WRITE; index++) {
+        keys[index] = (group * KEYS_PER_WRITE) + index;
+        changes[index] = (struct pyr_kv_change){.key = &keys[index],
+                                                .key_bytes = sizeof *keys,
+                                                .kind = is_delete ? PYR_KV_DELETE : PYR_KV_PUT};
+        if (!is_delete) {
+            changes[index].value = value;
+            changes[index].value_bytes = table->full->record_bytes;
+        }
+    }
+    return pyr_kv_write(table->kv, changes, KEYS_PER_WRITE, nullptr, &table->error);
+}
+
+static void overwrite_a_third(void *ctx)
+{
+    struct small_table table = small_table_create(ctx);
+    const uint64_t group_count = THIRD_OF_DISK_BYTES / (KEYS_PER_WRITE * table.full->record_bytes);
+
+    for (int start = 0; start < 2; start++) {
+        for (uint64_t turn = 0; turn < 5 * group_count; turn++) {
+            CHECK_OK(write_group(&table, turn * 7919 % group_count, false), table.error);
+        }
+        small_table_close(&table);
+        small_table_open(&table);
+    }
+    struct pyr_kv_stats stats;
+    CHECK_OK(pyr_kv_stat(table.kv, 0, &stats, &table.error), table.error);
+    CHECK_INT(stats.keys, group_count * KEYS_PER_WRITE);
+    small_table_close(&table);
+    (void)printf("done\n");
+}
+
+TEST(full, a_table_of_a_third_of_the_disk_keeps_taking_overwrites)
+{
+    check_full(overwrite_a_third, PYR_SYNC_ALWAYS, 0, 1000);
+    check_full(overwrite_a_third, PYR_SYNC_OS, 0, 1000);
+}
+
+static void fill_and_delete(void *ctx)
+{
+    struct small_table table = small_table_create(ctx);
+    uint64_t end = 0;
+
+    for (int round = 0; round < 2; round++) {
+        const uint64_t first = end;
+        while (write_group(&table, end, false) == PYR_OK) {
+            end++;
+        }
+        CHECK_INT(table.error.code, PYR_ERR_DISK_FULL);
+        CHECK((end - first) * KEYS_PER_WRITE * (table.full->record_bytes + 16) >
+              THIRD_OF_DISK_BYTES);
+        small_table_close(&table);
+        small_table_open(&table);
+
+        for (uint64_t group = first; group < end; group++) {
+            CHECK_OK(write_group(&table, group, true), table.error);
+        }
+    }
+    small_table_close(&table);
+    (void)printf("done\n");
+}
+
+/* The tombstones of small values need several times the reserve. */
+TEST(full, a_table_that_fills_the_disk_can_be_emptied_and_filled_again)
+{
+    check_full(fill_and_delete, PYR_SYNC_OS, 0, 1000);
+    check_full(fill_and_delete, PYR_SYNC_OS, 0, 16);
+}
