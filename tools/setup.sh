@@ -53,7 +53,7 @@ packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 libtcmalloc-minimal4 valgrind libuv1-dev
 )
-packages_ci=(abigail-tools ccache spin chromium prometheus)
+packages_ci=(abigail-tools ccache cmake spin chromium prometheus)
 packages_ci+=(clang-22 clang-format-22 clang-tidy-22 libclang-rt-22-dev llvm-22) # The sanitizers' reports need llvm-symbolizer.
 packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from PyPI.
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)

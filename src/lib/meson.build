@@ -52,3 +52,8 @@ install_headers(public_headers, subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
   description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',
   requires_private: library_requires, libraries_private: library_flags)
+foreach name : ['pyralog-config.cmake', 'pyralog-config-version.cmake']
+  configure_file(input: name + '.in', output: name, format: 'cmake@', install_dir: get_option('libdir') / 'cmake' / 'pyralog',
+    configuration: {'version': meson.project_version(), 'soname': 'libpyralog.so.1',
+      'libdir': get_option('prefix') / get_option('libdir'), 'includedir': get_option('prefix') / get_option('includedir')})
+endforeach

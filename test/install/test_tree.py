@@ -4,7 +4,7 @@
 import os
 import re
 
-from shared import BUILD, C99, CXX, HEADERS, ROOT, Case, functions
+from shared import BUILD, C99, CXX, HEADER, HEADERS, ROOT, Case, functions
 
 PREFIX = "usr/local"
 PROGRAMS = ("pyralog", "pyralog-load", "pyralog-sim")
@@ -91,6 +91,22 @@ class Tree(Case):
         self.check_programs(self.static())
         program = self.directory / "append"
         self.assertNotIn("libpyralog", self.run_program(["readelf", "-d", program]))
+
+    def test_cmake_finds_the_library(self):
+        """installed: a CMake project builds a C99 and a C++ program from the installed files alone"""
+        build, data = self.directory / "build", self.directory / "data"
+        self.run_program(["cmake", "-G", "Ninja", "-S", ROOT / "test/install/outside", "-B", build, f"-DCMAKE_PREFIX_PATH={self.prefix}"])
+        self.run_program(["cmake", "--build", build])
+
+        version = self.run_program([build / "in_c", data])
+
+        self.assertIn(f"Version: {version}", (self.library / "pkgconfig/pyralog.pc").read_text())
+        self.assertEqual(self.run_program([build / "in_cpp", data]), "1815, 2 keys\n")
+
+    def test_no_type_has_the_name_of_a_function(self):
+        """installed: no struct or enum has the name of a function, which would hide it in C++"""
+        types = set(re.findall(r"\b(?:struct|enum) (pyr_\w+)", HEADER))
+        self.assertEqual(types & set(functions()), set())
 
     def test_static_library_hides_internal_names(self):
         """installed: the static library's internal names do not clash with a program's own"""
