@@ -51,8 +51,9 @@ struct log_move {
     bool removes_progress_file; /* Remove the shard's progress file before the rename (NTE-1). */
     bool has_removed_progress_file;
     bool has_failed_sync;
-    const struct partition *inline_log; /* The log to delete, if it has no directory yet. */
-    struct deleted *deleted;            /* The log to restore; NULL for a deletion. */
+    const struct partition *log; /* The log to delete. */
+    bool is_inline;              /* That log has no directory yet. */
+    struct deleted *deleted;     /* The log to restore; NULL for a deletion. */
     struct log_load load;
 };
 
@@ -214,8 +215,9 @@ static enum pyr_err delete_run(struct io_task *task, struct pyr_error *reterr)
 {
     struct log_move *move = task->job.ctx;
     TRY(move_remove_progress_file(move, reterr));
-    if (move->inline_log) {
-        TRY(inline_create_dir(move->inline_log, reterr));
+    /* DEL-1 needs a directory, even if someone has already removed it. */
+    if (move->is_inline || io_stat(move->shard->io, move->path, &(struct io_stat){0}) == ENOENT) {
+        TRY(inline_create_dir(move->log, reterr));
     }
     TRY(state_file_write(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
                          (struct bytes){move->state.data, move->state.count}, reterr));
@@ -244,7 +246,8 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     move->state = state;
     move->removes_progress_file =
         shard->progress_file.may_exist && shard->progress_file.may_list_live_logs;
-    move->inline_log = partition->is_inline ? partition : nullptr;
+    move->log = partition;
+    move->is_inline = partition->is_inline;
     move->task.run = delete_run;
     io_task_start(shard->loop, &move->task);
     return PYR_OK;

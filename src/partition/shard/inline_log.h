@@ -42,7 +42,7 @@ enum pyr_err log_create_dir(const struct shard *shard,
                             bool may_exist,
                             struct pyr_error *reterr);
 
-/** Create the directory of @partition, which has none yet. This does not change the partition's
+/** Create the directory of @partition, which has none. This does not change the partition's
  * state in memory, so is_inline stays set. Blocks; safe on any thread. */
 enum pyr_err inline_create_dir(const struct partition *partition, struct pyr_error *reterr);
 

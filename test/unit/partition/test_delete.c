@@ -13,6 +13,7 @@
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
+#include "sim/io/damage.h"
 
 enum {
     TURNS_MAX = 20000,
@@ -195,6 +196,25 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
         }
         shard_case_destroy(&life);
     }
+}
+
+/* DEL-1: recovery needs the renamed directory, to ignore the log's entries in the WAL. */
+TEST(partition_delete, succeeds_if_the_directory_is_already_gone)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    open_store(&life, disk);
+    fill(&life, LOG, RECORDS);
+    const struct log_id id = life.logs[LOG]->id;
+    shard_checkpoint_request(life.shard);
+    (void)shard_case_idle(&life, 5);
+    sim_damage_delete_parent(disk, "/data/orders-0/" SEGMENT_METADATA_FILE_NAME);
+
+    CHECK_INT(delete_log(&life), PYR_OK);
+
+    CHECK(dir_is_there(&life, &id));
+    release_log(&life);
+    shard_case_destroy(&life);
 }
 
 /* After a failed fsync either name may be on disk. The next startup finds the whole log under one
