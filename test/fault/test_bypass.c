@@ -838,3 +838,31 @@ TEST(bypass, recovery_writes_the_blocks_of_a_failed_sync_again)
     sim_disk_destroy(image);
     shard_case_destroy(&rig.fixture);
 }
+
+/* A write may destroy its sectors, so recovery must leave durable blocks alone. */
+TEST(bypass, power_loss_during_recovery_keeps_the_last_batch)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare_idle(&rig, disk, false);
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    int64_t offset = rig.log->offset_end;
+    shard_case_crash(&rig.fixture);
+
+    sim_record_start(disk);
+    CHECK_INT(rig_open(&rig, disk, false, 2), PYR_OK);
+    sim_record_stop(disk);
+
+    for (size_t event = 0; event < sim_record_count(disk); event++) {
+        /* Only one crash in eight leaves garbage. */
+        uint64_t seed_count = strstr(sim_record_text(disk, event), "begin write") ? 40 : 1;
+        for (uint64_t seed = 0; seed < seed_count; seed++) {
+            struct sim_disk *image =
+                sim_record_image(disk, event, SIM_CRASH_RANDOM, seed, &(uint64_t){0});
+            CHECK_INT(offline_end(image), offset);
+            sim_disk_destroy(image);
+        }
+    }
+    shard_case_destroy(&rig.fixture);
+}

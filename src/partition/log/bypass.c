@@ -183,23 +183,51 @@ enum pyr_err bypass_read(struct io *io,
 }
 
 /* Write the whole blocks of @ref in @file back unchanged, and sync them. Returns an errno value. */
-static int rewrite_blocks(struct io *io, struct io_file *file, const struct wal_segment_ref *ref)
+/* Return whether the device has @blocks at @position of the file @path. @scratch is as large. */
+static bool device_has_blocks(struct io *io,
+                              const char *path,
+                              struct bytes blocks,
+                              int64_t position,
+                              uint8_t *scratch)
+{
+    struct io_file *file = nullptr;
+
+    if (io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file) != 0) {
+        return false;
+    }
+    size_t count = align_up(blocks.count, BLOCK_BYTES);
+    int errnum = io_read_whole(io, file, (struct bytes_mut){scratch, count}, position, &count);
+    io_close(io, file);
+    return errnum == 0 && count == blocks.count && memcmp(scratch, blocks.data, count) == 0;
+}
+
+/* Sync the blocks of @ref in @file, which is at @path, and write them again if that has not stored
+ * them. Durable blocks must not be written, because a power cut could then destroy them. */
+static int sync_blocks(struct io *io,
+                       const char *path,
+                       struct io_file *file,
+                       const struct wal_segment_ref *ref)
 {
     int64_t position = ref->position + (int64_t)segment_bypass_head(ref->position);
     size_t count = segment_bypass_blocks(ref->position, ref->count);
-    uint8_t *data = io_alloc(io, count, 1);
+
+    TRY_ERRNO(io_sync(io, file));
+    uint8_t *data = io_alloc(io, 2 * count, BLOCK_BYTES);
     if (!data) {
         return ENOMEM;
     }
+    uint8_t *scratch = data + count;
 
     int errnum = io_read_whole(io, file, (struct bytes_mut){data, count}, position, &count);
-    if (errnum == 0) {
-        errnum = io_write_whole(io, file, (struct bytes){data, count}, position, false);
-    } else if (io_error_is_damage(errnum)) {
+    const struct bytes blocks = {data, count};
+    if (io_error_is_damage(errnum)) {
         errnum = 0; /* Replay has already counted these batches as missing. */
+    } else if (errnum == 0 && !device_has_blocks(io, path, blocks, position, scratch)) {
+        errnum = io_write_whole(io, file, blocks, position, false);
+        errnum = errnum == 0 ? io_sync(io, file) : errnum;
     }
     io_free(io, data);
-    return errnum == 0 ? io_sync(io, file) : errnum;
+    return errnum;
 }
 
 enum pyr_err bypass_make_durable(const struct partition *partition,
@@ -218,7 +246,7 @@ enum pyr_err bypass_make_durable(const struct partition *partition,
     segment_log_path(path, dir, entry->segment.segment_base);
     int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (errnum == 0) {
-        errnum = rewrite_blocks(io, file, &entry->segment);
+        errnum = sync_blocks(io, path, file, &entry->segment);
         io_close(io, file);
     }
     return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "write '%s'", path);

@@ -67,9 +67,9 @@ enum pyr_err bypass_read(struct io *io,
                          struct bypass_read *ret_read,
                          struct pyr_error *reterr);
 
-/** Make the blocks that @entry refers to durable, as far as they exist. This writes them again,
- * because reads still see the blocks of a failed sync, but the next sync skips them. Does not read
- * the payload of @entry. Blocks. */
+/** Make the blocks that @entry refers to durable, as far as they exist. That can mean to write
+ * them again, because reads still see the blocks of a failed sync, but the next sync skips them.
+ * Does not read the payload of @entry. Blocks. */
 enum pyr_err bypass_make_durable(const struct partition *partition,
                                  const struct wal_entry *entry,
                                  struct pyr_error *reterr);
