@@ -110,6 +110,13 @@ class Consumer(Resource):
         """Commit the group's offsets for all records that were returned so far."""
         self._handle.call(lib.pyr_consumer_commit, -1)
 
+    def close(self) -> None:
+        """Leave the group and close. Raises an error if the last commit fails; the next member then reads some records again."""
+        super().close()
+        error, self._handle.close_error = self._handle.close_error, None
+        if error:
+            raise error
+
     @staticmethod
     def _poll(consumer: Any, timeout_ms: int) -> Record | None:
         batch = ffi.new("struct pyr_batch *")

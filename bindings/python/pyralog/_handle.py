@@ -67,6 +67,7 @@ class Handle:
         self._is_freeing = False
         self._is_freed = False
         self.is_closed = False
+        self.close_error: Error | None = None  # Why the last commit of a consumer has failed.
         self.close_listeners: set[Callable[[], None]] = set()  # The closing thread calls them.
 
     @property
@@ -167,8 +168,13 @@ class Handle:
             if not self._is_freeing:
                 self._is_freeing = is_mine = True
                 self._calls[self] = thread
-                # A close that can fail also takes a struct pyr_error. flush() has reported any lost writes.
-                free(self._slot[0], *[ffi.NULL] * (len(ffi.typeof(free).args) - 1))
+                if self.kind == "consumer":
+                    details = ffi.new("struct pyr_error *")
+                    if code := free(self._slot[0], details):
+                        self.close_error = error_from_c(code, details)
+                else:
+                    # A close that can fail also takes a struct pyr_error. flush() has reported any lost writes.
+                    free(self._slot[0], *[ffi.NULL] * (len(ffi.typeof(free).args) - 1))
         finally:
             if is_mine:
                 self._is_freed = True

@@ -166,7 +166,6 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
                 functools.partial(loner.assign, f"no-{name}"),
                 functools.partial(table.get, "key"),
                 functools.partial(aio.Watch.open, table),
-                loner.aclose,
                 consumer.commit,
                 consumer.poll,
                 producer.flush,
@@ -175,6 +174,7 @@ async def test_shutdown_keeps_its_deadline_while_the_node_is_frozen(name):
             ):
                 with pytest.raises(TimeoutError):
                     await asyncio.wait_for(wait(), 0.05)
+            await loner.aclose()
             assert producer.closed and consumer.closed
             with pytest.raises(pyralog.OutcomeUnknownError):
                 await unanswered

@@ -109,6 +109,18 @@ def test_commit_covers_only_the_returned_records(client, name):
             assert consumer.poll(SECONDS_MAX)  # This one is not committed, so the next member gets it again.
 
 
+def test_closing_a_consumer_reports_a_failed_commit(client, name):
+    client.create_topic(name)
+    client.producer(name).append_batch("ab")
+    consumer = client.consumer()
+    consumer.subscribe(name, group=name)
+    assert consumer.poll(SECONDS_MAX) and consumer.poll(SECONDS_MAX)
+    client.cancel()
+    with pytest.raises(pyralog.CanceledError, match="commit"):
+        consumer.close()
+    assert consumer.closed
+
+
 def test_gap_is_reported(client, name):
     client.create_topic(name)
     client.producer(name).append_batch("abc")
