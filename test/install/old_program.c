@@ -48,14 +48,14 @@ static void use_log(struct pyr_store *store)
     const struct pyr_repair_options repair_options = {.accept_loss = true};
     struct pyr_log *log = NULL;
     const struct pyr_log_options log_options = {.segment_bytes = 1 << 20};
-    GUARDED(pyr_log_stats, log_stat);
+    GUARDED(pyr_log_stats, log_stats);
     GUARDED(pyr_repair, repair);
 
     CHECK(pyr_store_open_log(store, "events", 0, &log_options, &log, NULL) == PYR_OK);
     CHECK(pyr_log_append(log, &record, NULL, NULL) == PYR_OK);
-    pyr_log_stat(log, &log_stat.value);
-    CHECK(log_stat.value.offset_end == 1);
-    REPORT(log_stat);
+    pyr_log_stat(log, &log_stats.value);
+    CHECK(log_stats.value.offset_end == 1);
+    REPORT(log_stats);
     CHECK(pyr_log_repair(log, &repair_options, &repair.value, NULL) == PYR_OK);
     CHECK(repair.value.records_lost == 0);
     REPORT(repair);
@@ -72,7 +72,7 @@ static void use_table(struct pyr_store *store)
     const struct pyr_kv_options kv_options = {.is_ordered = true};
     const struct pyr_kv_change change = {.key = "b", .key_bytes = 1};
     GUARDED(pyr_kv_info, kv_info);
-    GUARDED(pyr_kv_stats, kv_stat);
+    GUARDED(pyr_kv_stats, kv_stats);
 
     CHECK(pyr_kv_open(store, "users", &kv_options, &kv, NULL) == PYR_OK);
     CHECK(pyr_kv_put(kv, "a", 1, "1", 1, NULL) == PYR_OK);
@@ -85,9 +85,9 @@ static void use_table(struct pyr_store *store)
     pyr_kv_describe(kv, &kv_info.value);
     CHECK(kv_info.value.is_ordered);
     REPORT(kv_info);
-    CHECK(pyr_kv_stat(kv, 0, &kv_stat.value, NULL) == PYR_OK);
-    CHECK(kv_stat.value.keys == 2);
-    REPORT(kv_stat);
+    CHECK(pyr_kv_stat(kv, 0, &kv_stats.value, NULL) == PYR_OK);
+    CHECK(kv_stats.value.keys == 2);
+    REPORT(kv_stats);
     CHECK(pyr_kv_close(kv, NULL) == PYR_OK);
 }
 
@@ -96,7 +96,7 @@ static void use_store(const char *path)
     struct pyr_store *store = NULL;
     const struct pyr_store_options store_options = {.shards = 2};
     GUARDED(pyr_recovery, recovery);
-    GUARDED(pyr_store_stats, store_stat);
+    GUARDED(pyr_store_stats, store_stats);
 
     struct pyr_store_options unknown = store_options;
     unknown.reserved[1] = 1;
@@ -106,9 +106,9 @@ static void use_store(const char *path)
     REPORT(recovery);
     use_log(store);
     use_table(store);
-    pyr_store_stat(store, &store_stat.value);
-    CHECK(store_stat.value.shards == 2);
-    REPORT(store_stat);
+    pyr_store_stat(store, &store_stats.value);
+    CHECK(store_stats.value.shards == 2);
+    REPORT(store_stats);
     CHECK(pyr_store_close(store, NULL) == PYR_OK);
 }
 
@@ -120,14 +120,16 @@ static void use_producer(struct pyr_client *client)
     const struct pyr_topic_options topic_options = {.configs = &config, .config_count = 1};
     struct pyr_producer *producer = NULL;
     const struct pyr_producer_options producer_options = {.linger_ms = PYR_OFF};
-    GUARDED(pyr_producer_stats, producer_stat);
+    GUARDED(pyr_receipt, receipt);
+    GUARDED(pyr_producer_stats, producer_stats);
 
     CHECK(pyr_topic_create(client, "orders", &topic_options, NULL) == PYR_ERR_EXISTS);
     CHECK(pyr_producer_open(client, "orders", &producer_options, &producer, NULL) == PYR_OK);
-    CHECK(pyr_producer_append_batch(producer, 0, &append, NULL, NULL) == PYR_OK);
-    pyr_producer_stat(producer, &producer_stat.value);
-    CHECK(producer_stat.value.records_started == 1);
-    REPORT(producer_stat);
+    CHECK(pyr_producer_append_batch(producer, 0, &append, &receipt.value, NULL) == PYR_OK);
+    REPORT(receipt);
+    pyr_producer_stat(producer, &producer_stats.value);
+    CHECK(producer_stats.value.records_started == 1);
+    REPORT(producer_stats);
     CHECK(pyr_producer_close(producer, NULL) == PYR_OK);
 }
 
@@ -141,7 +143,7 @@ static void use_consumer(struct pyr_client *client)
                                                     .commit_ms = PYR_OFF};
     GUARDED(pyr_batch, batch);
     GUARDED(pyr_progress, progress);
-    GUARDED(pyr_consumer_stats, consumer_stat);
+    GUARDED(pyr_consumer_stats, consumer_stats);
 
     CHECK(pyr_consumer_open(client, &consumer_options, &consumer, NULL) == PYR_OK);
     CHECK(pyr_consumer_join(consumer, "billing", &group_options, NULL) == PYR_OK);
@@ -152,9 +154,9 @@ static void use_consumer(struct pyr_client *client)
     REPORT(batch);
     CHECK(pyr_consumer_progress(consumer, &progress.value, 1) == 1 && progress.value.position > 0);
     REPORT(progress);
-    pyr_consumer_stat(consumer, &consumer_stat.value);
-    CHECK(consumer_stat.value.records > 0);
-    REPORT(consumer_stat);
+    pyr_consumer_stat(consumer, &consumer_stats.value);
+    CHECK(consumer_stats.value.records > 0);
+    REPORT(consumer_stats);
     CHECK(pyr_consumer_close(consumer, NULL) == PYR_OK);
 }
 
@@ -162,7 +164,7 @@ int main(int argc, char **argv)
 {
     struct pyr_client *client = NULL;
     const struct pyr_client_options client_options = {.name = "old"};
-    GUARDED(pyr_client_stats, client_stat);
+    GUARDED(pyr_client_stats, client_stats);
 
     CHECK(setvbuf(stdout, NULL, _IOLBF, 0) == 0);
     CHECK(argc == 3);
@@ -170,9 +172,9 @@ int main(int argc, char **argv)
     CHECK(pyr_client_open(argv[2], &client_options, &client, NULL) == PYR_OK);
     use_producer(client);
     use_consumer(client);
-    pyr_client_stat(client, &client_stat.value);
-    CHECK(client_stat.value.requests_sent > 0);
-    REPORT(client_stat);
+    pyr_client_stat(client, &client_stats.value);
+    CHECK(client_stats.value.requests_sent > 0);
+    REPORT(client_stats);
     CHECK(pyr_client_close(client, NULL) == PYR_OK);
     return 0;
 }

@@ -19,6 +19,7 @@ UNSTABLE = {"arrow_options", "profile_options", "sql_options"}
 # The library never writes to these structs in the program's memory: the library allocates the first, and the program fills the others.
 NOT_FILLED = {"kv_names", "repair_options", "kv_range", "kv_read_options", "kv_change", "kv_options", "log_options", "store_options"}
 NOT_FILLED |= {"append", "config", "client_options", "consumer_options", "group_options", "producer_options", "topic_options"}
+NOT_FILLED |= {"compaction", "kv_index"}
 # The modules that implement the stable API.
 MODULES = ("embed", "client")
 # The start of an initializer or a compound literal of a struct that the library fills.
@@ -48,7 +49,8 @@ class Growth(Case):
         for path in tree.rglob("*.h"):
             path.write_text(add_field(path.read_text()))
         for module in MODULES:
-            for number, path in enumerate((ROOT / "src" / module).rglob("*.c")):
+            sources = [path for path in (ROOT / "src" / module).rglob("*.c") if path.name != "http_auth.c"]  # Only the programs have that.
+            for number, path in enumerate(sources):
                 (tree / f"{module}_{number}_{path.name}").write_text(set_field(path.read_text()))
         self.run_program(
             [
