@@ -203,6 +203,22 @@ static bool proves_no_effect(const struct client_call *call, const struct status
     return !is_refused && !is_producer_forgotten && !is_log_missing;
 }
 
+/* Return the code that the caller gets for @status. Clients of version 0.5.0 do not know
+ * PYR_ERR_TABLE_FULL, so nodes send older codes with the message of table_fail_full(). */
+static enum pyr_err code_for_caller(const struct status *status)
+{
+    static const char start[] = "table '";
+    static const char verdict[] = "' is full: ";
+    const struct bytes text = status->message;
+
+    bool may_be_full =
+        status->err == PYR_ERR_TOO_LARGE || (status->err == PYR_ERR_NO_MEMORY && status->is_final);
+    bool is_full = may_be_full && text.count > strlen(start) &&
+                   memcmp(text.data, start, strlen(start)) == 0 &&
+                   memmem(text.data, text.count, verdict, strlen(verdict));
+    return is_full ? PYR_ERR_TABLE_FULL : status->err;
+}
+
 /* Apply @status to @call. Return true if the call is complete, false if it will be retried. */
 static bool call_apply_status(struct client *client,
                               struct client_call *call,
@@ -215,7 +231,7 @@ static bool call_apply_status(struct client *client,
         call->is_outcome_unknown = false;
         return true;
     }
-    err_fill(&call->error, status->err, "%.*s", (int)status->message.count,
+    err_fill(&call->error, code_for_caller(status), "%.*s", (int)status->message.count,
              (const char *)status->message.data);
     call->has_node_error = status->err != PYR_ERR_NOT_LEADER;
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {

@@ -102,7 +102,7 @@ static void check_conditions(struct fixture *fixture)
     CHECK_INT(pyr_kv_delete(fixture->kv, "{c}b", 4, nullptr), PYR_ERR_NOT_FOUND);
 
     int64_t sum = 0;
-    writes[0] = write_of("{c}n", nullptr);
+    writes[0] = write_of("{c}n", "");
     OK(pyr_kv_add(fixture->kv, "{c}n", 4, 5, nullptr, &fixture->error));
     OK(pyr_kv_increment(fixture->kv, writes, -7, &sum, &receipt, &fixture->error));
     CHECK_INT(sum, -2);
@@ -660,8 +660,9 @@ static void check_partition_errors(struct fixture *fixture)
               PYR_ERR_NOT_FOUND);
     OK(pyr_topic_create(fixture->client, "plain", nullptr, &fixture->error));
     CHECK_INT(pyr_kv_connect(fixture->client, "plain", nullptr, &other, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, 0, nullptr, &other, nullptr), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, 0, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, PARTITIONS, 0, nullptr, &other, nullptr),
+              PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, PARTITIONS, 0, nullptr), PYR_ERR_INVALID);
     CHECK_INT(pyr_kv_snapshot(fixture->kv, nullptr), PYR_ERR_UNSUPPORTED);
 
     const int64_t future[PARTITIONS] = {0, INT32_MAX, 0};
@@ -860,6 +861,34 @@ static void check_forgotten_producer(struct fixture *fixture)
     expect(fixture, "forgotten", "2");
 }
 
+static void check_full_table(struct fixture *fixture)
+{
+    static uint32_t key[15000];
+    const struct pyr_config limit = {.name = "pyralog.table.memory.bytes", .value = "2097152"};
+    const struct pyr_topic_options topic = {.partitions = 1,
+                                            .is_table = true,
+                                            .configs = &limit,
+                                            .config_count = 1};
+    struct pyr_kv *kv = nullptr;
+    struct pyr_producer *producer = nullptr;
+    OK(pyr_topic_create(fixture->client, "full", &topic, &fixture->error));
+    OK(pyr_kv_connect(fixture->client, "full", nullptr, &kv, &fixture->error));
+    OK(pyr_producer_open(fixture->client, "full", nullptr, &producer, &fixture->error));
+
+    enum pyr_err err = PYR_OK;
+    for (; err == PYR_OK && key[0] < 100; key[0]++) {
+        err = pyr_kv_put(kv, key, sizeof key, "", 0, nullptr);
+    }
+    CHECK_INT(err, PYR_ERR_TABLE_FULL);
+    const struct pyr_record record = {.key = key, .key_bytes = sizeof key, .value = ""};
+    for (err = PYR_OK; err == PYR_OK && key[0] < 200; key[0]++) {
+        err = pyr_producer_append(producer, 0, &record, nullptr, nullptr);
+    }
+    CHECK_INT(err, PYR_ERR_TABLE_FULL);
+    OK(pyr_producer_close(producer, &fixture->error));
+    OK(pyr_kv_close(kv, &fixture->error));
+}
+
 static void check_oversized_write(struct fixture *fixture)
 {
     static const char key[KV_KEY_BYTES_MAX] = "{big}";
@@ -933,6 +962,7 @@ TEST(table_api, works_on_a_served_table)
     check_increments_count_once(fixture);
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);
+    check_full_table(fixture);
     check_delete_range(fixture);
     check_served_compaction(fixture);
     fill_rows(fixture, (struct pyr_kv_key[ROWS]){{0}});

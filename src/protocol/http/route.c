@@ -263,7 +263,7 @@ unsigned route_status_of(enum pyr_err err)
         [PYR_ERR_NOT_FOUND] = 404, [PYR_ERR_EXISTS] = 409,      [PYR_ERR_CONDITION] = 409,
         [PYR_ERR_TOO_LARGE] = 413, [PYR_ERR_IO] = 502,          [PYR_ERR_CLOSED] = 503,
         [PYR_ERR_TIMEOUT] = 504,   [PYR_ERR_DISK_FULL] = 507,   [PYR_ERR_UNAUTHENTICATED] = 401,
-        [PYR_ERR_DENIED] = 403};
+        [PYR_ERR_DENIED] = 403,    [PYR_ERR_TABLE_FULL] = 507};
     err = http_code_of(err);
     if ((size_t)err < COUNT_OF(statuses) && statuses[err] != 0) {
         return statuses[err];

@@ -54,6 +54,7 @@ struct table_run {
     uint8_t data[];
 };
 
+/* Clients recognize the start of these messages; see code_for_caller(). */
 enum pyr_err table_fail_full(const struct table_host *table,
                              enum pyr_err code,
                              struct pyr_error *reterr)
