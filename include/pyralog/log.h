@@ -73,7 +73,7 @@ struct pyr_store_options {
     uint64_t wal_file_bytes; /* Size of each WAL file. By default, the size follows the load. */
     /* Read rate of the background scrub, or PYR_OFF for no scrub. Default: 4 MiB per second. */
     int64_t scrub_bytes_per_s;
-    /* Time from the start of one scrub pass to the next, or PYR_OFF for no pause. Default: a week. */
+    /* Time between the starts of two scrub passes, or PYR_OFF for no pause. Default: a week. */
     int64_t scrub_interval_ms;
     uint64_t compaction_bytes_per_s; /* Read rate limit of compaction. Default: no limit. */
     int32_t slow_request_ms;         /* Threshold of the slow log, or PYR_OFF. Default: 100. */
@@ -300,8 +300,8 @@ PYR_API enum pyr_err pyr_store_open_log(struct pyr_store *store,
  *
  * The log's directory is renamed, and is removed after the store has been open for another
  * delete_grace_ms. Until then, pyr_store_restore_log can undo the deletion. If the log is open,
- * appends and reads on it return PYR_ERR_CLOSED, and the handle must still be closed. Records that a
- * reader has already returned stay valid.
+ * appends and reads on it return PYR_ERR_CLOSED, and the handle must still be closed. Records that
+ * a reader has already returned stay valid.
  *
  * Errors: PYR_ERR_NOT_FOUND if there is no such log; PYR_ERR_LOCKED if it is open as a table;
  * PYR_ERR_DISK_FULL if its buffered records cannot be flushed. On error, the log is unchanged.
@@ -312,7 +312,8 @@ PYR_API enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                           struct pyr_error *reterr);
 
 /**
- * Restore the deleted log @topic-@partition with its records and options. For a dropped table, pass its name and 0. Blocks. Thread-safe.
+ * Restore the deleted log @topic-@partition with its records and options. For a dropped table, pass
+ * its name and 0. Blocks. Thread-safe.
  *
  * If several logs with this name were deleted, @log_id selects one: it is the 32 hexadecimal digits
  * in the name of the log's directory. Otherwise @log_id may be NULL.
@@ -339,8 +340,8 @@ PYR_API enum pyr_err pyr_log_open(const char *path,
  *
  * Errors:
  *   PYR_ERR_INVALID  A reader is open, or @log belongs to a table. @log stays open.
- *   PYR_ERR_FAILED   @log is closed, but its last records could not be synced, and may be lost. With
- *                    the sync policies `batch` and `os`, they may have been acknowledged.
+ *   PYR_ERR_FAILED   @log is closed, but its last records could not be synced, and may be lost.
+ *                    With the sync policies `batch` and `os`, they may have been acknowledged.
  */
 PYR_API enum pyr_err pyr_log_close(struct pyr_log *log, struct pyr_error *reterr);
 

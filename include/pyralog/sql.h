@@ -138,8 +138,8 @@ PYR_API enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
  * Errors: those of reading a table or topic; PYR_ERR_INVALID if @count is wrong, or if a field of
  * a value that is not JSON is read; PYR_ERR_TOO_LARGE if the result exceeds result_bytes_max, and
  * there is no on_rows; PYR_ERR_CANCELED if a callback canceled the statement; PYR_ERR_CLOSED if
- * `SELECT *` met a new field after a call of on_rows, or if a table was recreated or its indexes changed (execute the
- * statement again).
+ * `SELECT *` met a new field after a call of on_rows, or if a table was recreated or its indexes
+ * changed (execute the statement again).
  */
 PYR_API enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
                                      const struct pyr_sql_value *parameters,

@@ -160,8 +160,8 @@ void log_reader_require_tombstones(struct pyr_reader *reader);
  * if that can be told. Blocks. The caller does not hold the store lock. */
 enum pyr_err log_restore_gap(struct pyr_log *log, int64_t offset, struct pyr_error *reterr);
 
-/** Open the backup at @path, and its copy of @log. The caller must pass *@ret_copy to log_close, which closes
- * the backup too. Returns PYR_ERR_FOREIGN if the backup has no such copy. */
+/** Open the backup at @path, and its copy of @log. The caller must pass *@ret_copy to log_close,
+ * which closes the backup too. Returns PYR_ERR_FOREIGN if the backup has no such copy. */
 enum pyr_err log_open_backup(const struct pyr_log *log,
                              const char *path,
                              struct pyr_log **ret_copy,

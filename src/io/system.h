@@ -22,7 +22,7 @@ struct kernel {
     pthread_mutex_t probe_lock;      /* Guards the two below. */
     uint64_t probe_device;           /* The device queried last; 0 if none. */
     uint32_t probe_block_bytes;      /* Physical block size of probe_device. */
-    /* See kernel_anchor_dir(). The path has no final slash, and the descriptor is -1 without one. */
+    /* The directory of kernel_anchor_dir(), or -1, and its path without a final slash. */
     int anchor_fd;
     char anchor_path[PATH_BYTES_MAX];
 };

@@ -77,7 +77,7 @@ const struct partition *shard_partition_find(struct shard *shard, const char *na
 void shard_partition_release(struct partition *partition);
 
 /**
- * Delete the log @name by durably renaming its directory. Open handles get PYR_ERR_NOT_FOUND from
+ * Delete the log @name by durably renaming its directory. Open handles fail partition_check() from
  * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks, except
  * on a shard that is serving requests (io/turn.h), where the file operations run in the background.
  *

@@ -55,8 +55,8 @@ MAY_INCLUDE = {
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
     # Services
-    "sql": ["base", "wire", "io", "trace", "client", "kv", *_DECODING],
-    "arrow": ["base", "io", "client", *_DECODING],
+    "sql": ["base", "wire", "io", "trace", "client", "embed", "kv", *_DECODING],
+    "arrow": ["base", "io", "client", "embed", *_DECODING],
     # An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier", "admin/import"],

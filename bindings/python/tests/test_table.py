@@ -209,7 +209,16 @@ def test_a_store_remembers_its_tables_and_can_be_read_while_in_use(tmp_path):
             with pytest.raises(pyralog.UnsupportedError):
                 copy["grace"] = "{}"
         people.close()
-        assert store.table("people", indexes=[]).indexes == []
+        with pytest.raises(pyralog.InvalidError, match="replace_options"):
+            store.table("people", indexes=[pyralog.Index("name")])
+        with pytest.raises(pyralog.InvalidError, match="is a table"):
+            store.log("people", retention_bytes=1)
+        with store.table("people", replace_options=True) as people:
+            assert people.indexes == []
+
+        store.drop_table("people")
+        with pytest.raises(pyralog.NotFoundError):
+            store.table("people", must_exist=True)
 
 
 def test_a_scan_returns_entries_of_any_size_across_pages(tmp_path):

@@ -208,7 +208,7 @@ size_t shard_batch_bytes_max(const struct shard *shard);
  * Safe on any thread. */
 const char *shard_describe(const struct shard *shard);
 
-/** Return PYR_OK, or PYR_ERR_NOT_FOUND if the log was deleted. */
+/** If the log was deleted, return PYR_ERR_CLOSED, or PYR_ERR_NOT_FOUND if it is replicated. */
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr);
 
 /** Advance the commit offset of the replicated @partition to @offset; it never moves back. Returns

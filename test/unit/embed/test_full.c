@@ -173,7 +173,13 @@ static void fill_and_close(void *ctx)
     } else {
         CHECK_INT(durable, appended); /* A WAL retry used the remaining space. */
     }
-    CHECK_CLOSE(log);
+    err = pyr_log_close(log, &error);
+    if (err != PYR_OK) {
+        CHECK_ERR(err, PYR_ERR_FAILED, error);
+        CHECK(strstr(error.message, "may be lost") && strstr(error.message, "in memory only"));
+    } else {
+        durable = appended;
+    }
 
     full->is_wal_first = false;
     for (int start = 0; start < 3; start++) {

@@ -120,6 +120,54 @@ TEST(kv_disk, keeps_every_write_through_a_kill_without_fsync)
     close_table(&fixture);
 }
 
+/* -- Watches -- */
+
+/* Do at once what the table does at rest: release the tombstones, and compact the whole log. */
+static void compact_now(struct fixture *fixture)
+{
+    struct partition *partition = fixture->kv->log->partition;
+
+    kv_remove_snapshot(fixture->kv);
+    store_lock(fixture->store);
+    int64_t offset_end = partition->offset_committed;
+    while (!partition_poll_compaction(partition, offset_end)) {
+        store_wait_for_space(fixture->store, partition->shard);
+    }
+    store_unlock(fixture->store);
+}
+
+TEST(kv_disk, keeps_the_deletions_that_a_watch_has_yet_to_return)
+{
+    struct fixture fixture = make_fixture();
+    struct pyr_kv_watch *watch = nullptr;
+    struct pyr_record change;
+    open_table(&fixture);
+    put_keys(&fixture, 0, 20, 1);
+    CHECK_INT(pyr_kv_watch_open(fixture.kv, nullptr, PYR_READ_END, &watch, nullptr), PYR_OK);
+    delete_keys(&fixture, 0, 10);
+
+    compact_now(&fixture);
+    for (int number = 0; number < 10; number++) {
+        CHECK_OK(pyr_kv_watch_next(watch, 0, &change, &fixture.error), fixture.error);
+        CHECK(change.offset == 20 + number && !change.value);
+    }
+
+    /* The watch falls too far behind. Events are the cheapest changes. */
+    delete_keys(&fixture, 10, 20);
+    static struct pyr_kv_change events[KV_WATCH_LAG_MAX / 100];
+    for (size_t index = 0; index < COUNT_OF(events); index++) {
+        events[index].kind = PYR_KV_EVENT;
+    }
+    for (int round = 0; round < 100; round++) {
+        CHECK_INT(pyr_kv_write(fixture.kv, events, COUNT_OF(events), nullptr, nullptr), PYR_OK);
+    }
+    compact_now(&fixture);
+    CHECK_ERR(pyr_kv_watch_next(watch, 0, &change, &fixture.error), PYR_ERR_OUT_OF_RANGE,
+              fixture.error);
+    pyr_kv_watch_close(watch);
+    close_table(&fixture);
+}
+
 /* -- Disk space -- */
 
 enum { LOADED_KEYS = 12000 };

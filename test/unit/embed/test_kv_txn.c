@@ -458,3 +458,39 @@ TEST(kv_txn, seeds_each_transaction_differently)
     pyr_kv_txn_abort(second);
     close_fixture(&fixture);
 }
+
+TEST(kv_txn, a_null_value_is_empty_in_every_call)
+{
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    const struct pyr_kv_change put = {.key = "a", .key_bytes = 1};
+    struct pyr_kv *kv = nullptr;
+    struct pyr_kv_txn *txn = nullptr;
+    struct pyr_kv_entry entry;
+    struct pyr_error error;
+
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
+    CHECK_OK(pyr_kv_put(kv, "a", 1, "old", 3, &error), error);
+    CHECK_OK(pyr_kv_write(kv, &put, 1, nullptr, &error), error);
+    CHECK_OK(pyr_kv_put(kv, "b", 1, nullptr, 0, &error), error);
+    CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
+    pyr_kv_txn_put(txn, "c", 1, nullptr, 0);
+    CHECK_OK(pyr_kv_txn_commit(txn, nullptr, &error), error);
+    CHECK_CLOSE(kv);
+
+    CHECK_OK(pyr_kv_open(store, "table", nullptr, &kv, &error), error);
+    CHECK_OK(pyr_kv_txn_begin(kv, &txn, &error), error);
+    for (const char *key = "abc"; *key; key++) {
+        CHECK(pyr_kv_txn_get(txn, key, 1, &entry) && entry.value_bytes == 0);
+    }
+    pyr_kv_txn_put(txn, "c", 1, nullptr, 1);
+    CHECK_ERR(pyr_kv_txn_commit(txn, nullptr, &error), PYR_ERR_INVALID, error);
+    const struct pyr_kv_change invalid[] = {{.value_bytes = 1},
+                                            {.value = "v", .value_bytes = 1, .kind = PYR_KV_DELETE},
+                                            {.kind = (enum pyr_kv_change_kind)3},
+                                            {.reserved = {0, 1}}};
+    for (size_t index = 0; index < COUNT_OF(invalid); index++) {
+        CHECK_ERR(pyr_kv_write(kv, &invalid[index], 1, nullptr, &error), PYR_ERR_INVALID, error);
+    }
+    CHECK_CLOSE(kv);
+    CHECK_CLOSE(store);
+}

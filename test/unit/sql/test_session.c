@@ -60,6 +60,14 @@ static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *
 
 static void fixture_close(struct fixture *fixture)
 {
+    struct pyr_sql_statement *statement = nullptr;
+
+    /* Nothing closes before its users. */
+    CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_sql_prepare(fixture->sql, "", &statement, nullptr), PYR_OK);
+    CHECK_INT(pyr_sql_close(fixture->sql, nullptr), PYR_ERR_INVALID);
+    pyr_sql_finalize(statement);
+
     CHECK_INT(pyr_sql_close(fixture->sql, nullptr), PYR_OK);
     CHECK_INT(pyr_kv_close(fixture->kv, nullptr), PYR_OK);
     CHECK_INT(pyr_store_close(fixture->store, nullptr), PYR_OK);
