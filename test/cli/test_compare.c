@@ -53,6 +53,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
         true; /* One batch per record, so that timing does not shape segments. */
     options.segment_bytes = 4 << 10;
     options.is_compacted = is_compacted;
+    options.replace_options = true;
     options.store = &store;
     CHECK_INT(pyr_log_open(dir, &options, &log, nullptr), PYR_OK);
     for (int number = 0; number < RECORDS; number++) {
