@@ -78,6 +78,7 @@ bool faults_start(struct run *run, int32_t number)
     if (cluster_sim_try_start(run->cluster, number, &state->refusal) != PYR_OK) {
         run_trace(run, "node %d does not start: %s", number + 1, state->refusal.message);
         RUN_COUNT(run, failed_starts);
+        copies_audit(run); /* Like a crash, it may have dropped the segments past the checkpoint. */
         return false;
     }
     state->is_wal_broken = false;
