@@ -270,6 +270,21 @@ static enum pyr_err mirror_check_pair(struct segment_mirror_job *job, enum segme
     return err;
 }
 
+/* Create or lengthen the file @kind, with zeros in place of what it lacks. */
+static enum pyr_err fill_with_zeros(struct segment_mirror_job *job, enum segment_kind kind)
+{
+    struct io_file *file = nullptr;
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+    int errnum = io_open(job->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    if (errnum == 0) {
+        errnum = io_truncate(job->io, file, segment_required_bytes(&job->info, kind));
+    }
+    io_close(job->io, file);
+    return err_check_errno(&job->error, errnum, "cannot replace the deleted or short '%s'", path);
+}
+
 /* Remove the index files, because their bad sectors could fail a rebuild. */
 static void mirror_remove_indexes(struct segment_mirror_job *job)
 {
@@ -305,7 +320,12 @@ static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
         .is_sealed = job->is_sealed,
     };
     mirror_remove_indexes(job);
-    TRY(segment_rebuild(&rebuild, &job->error));
+    enum pyr_err err = segment_rebuild(&rebuild, &job->error);
+    if (err != PYR_OK) {
+        /* A missing or short index would count as deleted, which can stop the node. */
+        TRY(fill_with_zeros(job, SEGMENT_KIND_DIGEST));
+        return err;
+    }
     job->has_repaired = true;
     return mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
 }
@@ -368,21 +388,6 @@ static bool lacks_file(const struct segment_mirror_job *job,
 
     segment_path(path, job->dir, job->info.identity.offset_base, kind, suffix);
     return io_path_is_short(job->io, path, segment_required_bytes(&job->info, kind));
-}
-
-/* Create or lengthen the file @kind, with zeros in place of what it lacks. */
-static enum pyr_err fill_with_zeros(struct segment_mirror_job *job, enum segment_kind kind)
-{
-    struct io_file *file = nullptr;
-    char path[PATH_BYTES_MAX];
-
-    segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
-    int errnum = io_open(job->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (errnum == 0) {
-        errnum = io_truncate(job->io, file, segment_required_bytes(&job->info, kind));
-    }
-    io_close(job->io, file);
-    return err_check_errno(&job->error, errnum, "cannot replace the deleted or short '%s'", path);
 }
 
 static enum pyr_err replace_with_lost_segment(struct segment_mirror_job *job)

@@ -371,6 +371,26 @@ static enum pyr_err run_check(struct gap_case *fixture,
     return segment_mirror_apply(fixture->log.log, ret_job, &fixture->log.error);
 }
 
+/* The rebuild removes the old index first, which must not look as if someone else had. */
+TEST(deleted_segment, is_not_what_a_failed_rebuild_of_an_index_leaves)
+{
+    struct segment_mirror_job job;
+    struct gap_case fixture;
+    gap_case_init(&fixture);
+    const int64_t base = segment_log_end(fixture.log.log).segment;
+    CHECK(
+        sim_disk_flip(fixture.disk, log_case_path(&fixture.log, base, SEGMENT_KIND_DIGEST), 0, 0));
+    segment_mirror_request_check(fixture.log.log, base, base + 1);
+    sim_fault_add(fixture.sim,
+                  &(struct sim_fault){.kind = SIM_WRITE, .name = ".digest", .error = ENOSPC});
+    CHECK_INT(run_check(&fixture, RECORDS, &job), PYR_ERR_DISK_FULL);
+
+    CHECK_INT(run_check(&fixture, RECORDS, &job), PYR_OK);
+
+    CHECK_INT(gap_case_survey(&fixture).record_count, 0);
+    gap_case_deinit(&fixture);
+}
+
 TEST(deleted_segment, becomes_a_lost_segment_once_a_checkpoint_covers_it)
 {
     struct segment_mirror_job job;
