@@ -9,7 +9,7 @@
  *   pyralog/base.h      errors, version, records and receipts (shared by all the others)
  *   pyralog/log.h       embedded log, stored in a local directory
  *   pyralog/kv.h        key-value tables, embedded or served by a cluster
- *   pyralog/table.h     indexes and partitioners of tables
+ *   pyralog/table.h     the secondary indexes of tables
  *   pyralog/client.h    connecting to a cluster; managing its nodes and topics
  *   pyralog/producer.h  producing to a topic
  *   pyralog/consumer.h  consuming from topics

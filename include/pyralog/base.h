@@ -37,8 +37,8 @@ extern "C" {
  *     enum pyr_err err = pyr_log_open("/dev/null/data", NULL, &log, &error);
  *     if (err != PYR_OK) {
  *         printf("%s (%s): %s\n", pyr_err_name(err), pyr_err_text(err), error.message);
- *     } else {
- *         pyr_log_close(log);
+ *     } else if (pyr_log_close(log, &error) != PYR_OK) {
+ *         puts(error.message);
  *     }
  */
 __extension__ enum PYR_NODISCARD pyr_err {
@@ -57,7 +57,7 @@ __extension__ enum PYR_NODISCARD pyr_err {
     PYR_ERR_FOREIGN = 12,     /* The directory, file or log belongs to something else. */
     PYR_ERR_TOO_LARGE = 13,   /* A record or batch exceeds its size limit. */
     PYR_ERR_CLOSED = 14,      /* What the handle refers to was closed or deleted. Close it. */
-    PYR_ERR_TIMEOUT = 15,     /* The time ran out, and the call has changed nothing. */
+    PYR_ERR_TIMEOUT = 15,     /* The time ran out, and it is safe to repeat the call. */
     PYR_ERR_UNSUPPORTED = 16, /* Not supported by this build or this host. */
     PYR_ERR_FORKED = 17,      /* The handle was opened before fork() and is used in the child. */
     PYR_ERR_CONDITION = 18,   /* The condition of a conditional request was not met. */
@@ -88,8 +88,8 @@ PYR_API const char *pyr_err_name(enum pyr_err err);
 /** Return a one-line description of @err. Never NULL. */
 PYR_API const char *pyr_err_text(enum pyr_err err);
 
-/** Return whether a call that has failed with @err has changed nothing, and may succeed if it is
- * repeated later. This is false for PYR_ERR_OUTCOME_UNKNOWN: find out what happened first. */
+/** Return whether a call that has failed with @err may succeed later, and repeating it cannot make
+ * a change twice. This is false for PYR_ERR_OUTCOME_UNKNOWN: find out what happened first. */
 PYR_API bool pyr_err_is_retryable(enum pyr_err err);
 
 /* -- Version --
@@ -164,24 +164,15 @@ struct pyr_receipt {
 
 /* Sync policy: how durable an append is when it is acknowledged. See docs/guides/durability.md. */
 enum pyr_sync {
-    PYR_SYNC_ALWAYS = 0,  /* Acknowledge once on stable storage. Survives a power failure. */
-    PYR_SYNC_BATCH = 1,   /* Acknowledge from memory; sync within sync_interval_ms. */
-    PYR_SYNC_OS = 2,      /* Acknowledge from memory; write to the kernel within 1 ms or 256 KiB. */
-    PYR_SYNC_DEFAULT = 3, /* For a new topic: the cluster's default, or else PYR_SYNC_ALWAYS. */
+    PYR_SYNC_ALWAYS = 0, /* Acknowledge once on stable storage. Survives a power failure. */
+    PYR_SYNC_BATCH = 1,  /* Acknowledge from memory; sync within sync_interval_ms. */
+    PYR_SYNC_OS = 2,     /* Acknowledge from memory; write to the kernel within 1 ms or 256 KiB. */
 };
 
 /* In every struct of options, 0 selects a field's default. These two values are for the fields
  * whose comments name them: no limit, and a feature or a delay that is turned off. */
 #define PYR_FOREVER UINT64_MAX
 #define PYR_OFF     (-1)
-
-/* How a topic discards old records; Kafka's cleanup.policy. */
-enum pyr_cleanup {
-    PYR_CLEANUP_DEFAULT = 0,        /* The cluster's default; when altering a topic, no change. */
-    PYR_CLEANUP_DELETE = 1,         /* Delete the oldest records beyond the retention limits. */
-    PYR_CLEANUP_COMPACT = 2,        /* Keep the latest record of each key. */
-    PYR_CLEANUP_COMPACT_DELETE = 3, /* Compact, and also apply the retention limits. */
-};
 
 /* Settings that decide when a log is compacted. In each field, 0 selects the default. */
 struct pyr_compaction {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The parts of a table's definition: its indexes and the partitioner.
+ * The secondary indexes of a table; see kv.h.
  */
 #ifndef PYRALOG_TABLE_H
 #define PYRALOG_TABLE_H
@@ -24,15 +24,6 @@ struct pyr_kv_index {
     size_t bytes;      /* PYR_KV_INDEX_BYTES: number of indexed bytes, 1 to 1024. */
     /* Space for future fields. Must be zero. */
     uint64_t reserved[2];
-};
-
-/* How a table maps keys to partitions. Producers that write to the table must do the same. */
-enum pyr_table_partitioner {
-    /* Like PYR_TABLE_MURMUR2, but if a key contains a {tag}, only the tag is hashed. Keys with the
-     * same tag therefore share a partition, and can be written atomically. */
-    PYR_TABLE_TAGGED = 0,
-    PYR_TABLE_MURMUR2 = 1, /* The murmur2 hash of the key, as in Kafka's Java producer. */
-    PYR_TABLE_CRC32 = 2,   /* The CRC-32 of the key, as in librdkafka and kcat. */
 };
 
 #endif /* PYRALOG_TABLE_H */

@@ -39,6 +39,7 @@
 #include "base/list.h"
 #include "client/client_limits.h"
 #include "pyralog/client.h"
+#include "record/partitioner.h"
 #include "transport/transport.h"
 #include "wire/messages.h"
 
@@ -231,8 +232,8 @@ const char *client_topic_name(const struct client_topic *topic);
 uint32_t client_topic_partitions(struct client *client, struct client_topic *topic);
 
 /** Return the partitioner that maps the keys of @topic to partitions. Only a key-value table can
- * have another one than PYR_TABLE_MURMUR2. Takes no lock. */
-enum pyr_table_partitioner client_topic_partitioner(const struct client_topic *topic);
+ * have another one than PARTITIONER_MURMUR2. Takes no lock. */
+enum table_partitioner client_topic_partitioner(const struct client_topic *topic);
 
 /** Return partition @number of @topic, which must exist. It is valid while @topic is open. */
 struct client_partition *client_topic_partition(struct client *client,

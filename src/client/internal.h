@@ -99,7 +99,7 @@ struct client_topic {
     uint32_t partition_count;
     uint32_t capacity; /* Capacity of `partitions`. */
     /* How a table maps keys to partitions. Read without the lock. */
-    _Atomic enum pyr_table_partitioner partitioner;
+    _Atomic enum table_partitioner partitioner;
     struct client_partition **partitions;
     char name[TOPIC_NAME_BYTES_MAX + 1];
 };

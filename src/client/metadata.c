@@ -83,12 +83,12 @@ static bool partition_update(struct client *client,
     return true;
 }
 
-static enum pyr_table_partitioner partitioner_of(const struct wire_topic *row)
+static enum table_partitioner partitioner_of(const struct wire_topic *row)
 {
     if (!topic_is_table(row)) {
-        return PYR_TABLE_MURMUR2;
+        return PARTITIONER_MURMUR2;
     }
-    return (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
+    return (enum table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
 }
 
 /* Update @topic from @row. @is_authoritative says whether the controller has sent the row. */
@@ -699,7 +699,7 @@ uint32_t client_topic_partitions(struct client *client, struct client_topic *top
     return count;
 }
 
-enum pyr_table_partitioner client_topic_partitioner(const struct client_topic *topic)
+enum table_partitioner client_topic_partitioner(const struct client_topic *topic)
 {
     return topic->partitioner;
 }

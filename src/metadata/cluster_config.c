@@ -44,10 +44,10 @@ static struct setting_row row_of(enum cluster_config_key key)
     return (struct setting_row){info->node_key, info->broker_name, 0, SHARED};
 }
 
-/* The node's configuration counts cleanup policies from 0, and a topic from PYR_CLEANUP_DELETE. */
+/* The node's configuration counts cleanup policies from 0, and a topic from TOPIC_CLEANUP_DELETE. */
 static int64_t first_choice(enum cluster_config_key key)
 {
-    return key == cluster_config_key_of(TOPIC_CONFIG_CLEANUP) ? PYR_CLEANUP_DELETE : 0;
+    return key == cluster_config_key_of(TOPIC_CONFIG_CLEANUP) ? TOPIC_CLEANUP_DELETE : 0;
 }
 
 const char *cluster_config_name(enum cluster_config_key key, bool for_kafka)

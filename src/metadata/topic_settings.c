@@ -409,7 +409,7 @@ static bool applies_retention(const struct cluster_topic *topic)
 {
     const char *policy = topic_config_override(topic, TOPIC_CONFIG_CLEANUP);
     bool is_empty = policy && !policy[0];
-    return !is_empty && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_COMPACT;
+    return !is_empty && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != TOPIC_CLEANUP_COMPACT;
 }
 
 bool topic_config_is_outdated(const struct cluster_topic *topic,
@@ -424,7 +424,7 @@ bool topic_config_is_outdated(const struct cluster_topic *topic,
     if (topic_number_index(key) >= 0) {
         int64_t number = topic_config_number(defaults, key);
         if (key == TOPIC_CONFIG_CLEANUP && number == 0) {
-            number = PYR_CLEANUP_DELETE; /* A topic stores an empty policy as `delete`. */
+            number = TOPIC_CLEANUP_DELETE; /* A topic stores an empty policy as `delete`. */
         }
         return topic_config_number(topic, key) != number;
     }
@@ -503,7 +503,7 @@ static enum pyr_err derive_numbers(struct editor *editor, struct pyr_error *rete
     }
     /* An empty cleanup.policy works like `delete` without limits. */
     if (topic_config_number(topic, TOPIC_CONFIG_CLEANUP) == 0) {
-        store_number(topic, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_DELETE);
+        store_number(topic, TOPIC_CONFIG_CLEANUP, TOPIC_CLEANUP_DELETE);
     }
     TRY(derive_retention(editor, TOPIC_CONFIG_RETENTION_MS, reterr));
     TRY(derive_retention(editor, TOPIC_CONFIG_RETENTION_BYTES, reterr));
@@ -534,7 +534,7 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
     bool is_on = topic_config_number(topic, key) != 0;
     const char *refusal = nullptr;
 
-    if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_DELETE) {
+    if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != TOPIC_CLEANUP_DELETE) {
         refusal = "compacted topics and tables stay local; use cleanup.policy=delete";
     } else if (is_on &&
                (exceeds(topic, TOPIC_CONFIG_LOCAL_RETENTION_MS, TOPIC_CONFIG_RETENTION_MS) ||
@@ -569,7 +569,7 @@ static enum pyr_err check_settings(const struct cluster_topic *topic,
     bool is_table = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
 
     /* Each replica applies retention limits at its own time, so the tables would diverge. */
-    if (is_table && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_COMPACT) {
+    if (is_table && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != TOPIC_CLEANUP_COMPACT) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a table must have the cleanup policy 'compact' and no retention limit; "
                        "to expire keys, write them with a TTL");

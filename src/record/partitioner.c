@@ -56,13 +56,13 @@ struct bytes partitioner_tag(struct bytes key)
     return close && close > open + 1 ? (struct bytes){open + 1, (size_t)(close - open - 1)} : key;
 }
 
-int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,
+int32_t partitioner_table_partition(enum table_partitioner partitioner,
                                     struct bytes key,
                                     int32_t partition_count)
 {
-    if (partitioner == PYR_TABLE_CRC32) {
+    if (partitioner == PARTITIONER_CRC32) {
         return (int32_t)(crc32_z(0, key.data, key.count) % (uint32_t)partition_count);
     }
-    return partitioner_partition(partitioner == PYR_TABLE_TAGGED ? partitioner_tag(key) : key,
+    return partitioner_partition(partitioner == PARTITIONER_TAGGED ? partitioner_tag(key) : key,
                                  partition_count);
 }

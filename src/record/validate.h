@@ -28,7 +28,7 @@
 struct table_partition {
     int32_t number;
     int32_t count; /* The table's partition count; 0 if the topic is not a table. */
-    enum pyr_table_partitioner partitioner;
+    enum table_partitioner partitioner;
 };
 
 /* The rule of its topic that a well-formed record breaks. */

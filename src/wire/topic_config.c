@@ -32,8 +32,8 @@ static const struct topic_config_info infos[] = {
 #include "wire/topic_config.def"
 };
 
-static_assert(PYR_CLEANUP_DELETE == 1 && PYR_CLEANUP_COMPACT == 2 &&
-                  PYR_CLEANUP_COMPACT_DELETE == 3,
+static_assert(TOPIC_CLEANUP_DELETE == 1 && TOPIC_CLEANUP_COMPACT == 2 &&
+                  TOPIC_CLEANUP_COMPACT_DELETE == 3,
               "a cleanup policy is the bit mask of its words");
 
 const struct topic_config_info *topic_config_info(enum topic_config key)
@@ -232,7 +232,7 @@ struct topic_config_value topic_config_format(enum topic_config key, int64_t num
     struct strbuf text = strbuf_of(value.text, sizeof value.text);
     struct bytes choices = bytes_of_text(info->choices ? info->choices : "");
 
-    if (key == TOPIC_CONFIG_CLEANUP && number == PYR_CLEANUP_COMPACT_DELETE) {
+    if (key == TOPIC_CONFIG_CLEANUP && number == TOPIC_CLEANUP_COMPACT_DELETE) {
         return topic_config_text(bytes_of_text("compact,delete"));
     }
     for (int64_t index = 0; choices.count > 0; index++) {

@@ -17,6 +17,14 @@
 #include "base/parse.h"
 #include "wire/messages.h"
 
+/* How a topic discards old records; Kafka's cleanup.policy. */
+enum topic_cleanup {
+    TOPIC_CLEANUP_DEFAULT = 0,        /* The cluster's default; in a change, the present policy. */
+    TOPIC_CLEANUP_DELETE = 1,         /* Delete the oldest records beyond the retention limits. */
+    TOPIC_CLEANUP_COMPACT = 2,        /* Keep the latest record of each key. */
+    TOPIC_CLEANUP_COMPACT_DELETE = 3, /* Compact, and also apply the retention limits. */
+};
+
 enum topic_config {
 
 #define TOPIC_CONFIG(key, ...) TOPIC_CONFIG_##key,

@@ -59,7 +59,7 @@ uint64_t topic_number_of(const struct wire_topic *topic, enum topic_config key)
         return 0;
     }
     if (key == TOPIC_CONFIG_CLEANUP && setting.value.text[0] == '\0') {
-        return PYR_CLEANUP_DELETE; /* An empty policy works like `delete` without limits. */
+        return TOPIC_CLEANUP_DELETE; /* An empty policy works like `delete` without limits. */
     }
     if (topic_config_parse(key, setting.value.text, &number, nullptr) != PYR_OK) {
         return 0;
@@ -69,7 +69,7 @@ uint64_t topic_number_of(const struct wire_topic *topic, enum topic_config key)
 
 bool topic_is_compacted(const struct wire_topic *topic)
 {
-    return topic_number_of(topic, TOPIC_CONFIG_CLEANUP) >= PYR_CLEANUP_COMPACT;
+    return topic_number_of(topic, TOPIC_CONFIG_CLEANUP) >= TOPIC_CLEANUP_COMPACT;
 }
 
 bool topic_is_table(const struct wire_topic *topic)

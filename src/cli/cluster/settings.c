@@ -110,7 +110,7 @@ static bool follows_default(const struct wire_topic *topic, enum topic_config ke
     const struct topic_setting setting = topic_setting_of(topic, key);
 
     if (is_retention_key(key) &&
-        topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_COMPACT) {
+        topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == TOPIC_CLEANUP_COMPACT) {
         return false;
     }
     return !setting.is_set && setting.has_effect && !topic_is_own(topic->name);

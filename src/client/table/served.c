@@ -116,7 +116,7 @@ static enum pyr_err table_define(struct served_table *table,
     }
     table->topic = topic;
     table->partitioner =
-        (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
+        (enum table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
     table->partition_count = count;
     for (uint32_t index = 0; index < count; index++) {
         struct served_partition *partition = &table->partitions[index];
@@ -290,7 +290,7 @@ int32_t served_range_partition(const struct served_table *table, const struct py
         shared = (struct bytes){range->prefix.data, range->prefix.bytes};
     }
     bool has_tag =
-        table->partitioner == PYR_TABLE_TAGGED && partitioner_tag(shared).count < shared.count;
+        table->partitioner == PARTITIONER_TAGGED && partitioner_tag(shared).count < shared.count;
     return has_tag && !range->index ? (int32_t)served_partition(table, shared) : -1;
 }
 

@@ -63,7 +63,7 @@ struct served_table {
 
     /* These are zero until the table has connected. */
     struct client_topic *topic;
-    enum pyr_table_partitioner partitioner;
+    enum table_partitioner partitioner;
     struct table_indexes indexes;
     uint32_t partition_count;
     struct served_partition *partitions;

@@ -77,7 +77,7 @@ static enum pyr_err place_key(struct placement *placement,
         return PYR_OK;
     }
     struct bytes first = placement->first_key;
-    bool is_tagged = placement->table->partitioner == PYR_TABLE_TAGGED;
+    bool is_tagged = placement->table->partitioner == PARTITIONER_TAGGED;
     return err_set(reterr, PYR_ERR_INVALID,
                    "an atomic write or transaction must stay within one partition, but key '%.*s' "
                    "is in partition %" PRIu32 " and key '%.*s' is in partition %" PRIu32 "%s",

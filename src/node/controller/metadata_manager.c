@@ -120,7 +120,7 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
 static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t retention_ms)
 {
     uint64_t age_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_MS);
-    bool is_compacted = topic_config_number(topic, TOPIC_CONFIG_CLEANUP) >= PYR_CLEANUP_COMPACT;
+    bool is_compacted = topic_config_number(topic, TOPIC_CONFIG_CLEANUP) >= TOPIC_CLEANUP_COMPACT;
 
     if (age_ms == 0 && retention_ms == 0 && is_compacted) {
         return COMPACTED_SEGMENT_MS;
@@ -277,7 +277,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,
         .is_replicated = true,
-        .is_compacted = cleanup >= PYR_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
+        .is_compacted = cleanup >= TOPIC_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
         .is_internal = cluster_topic_is_internal(bytes_of_text(topic->name)),
         .compaction = topic_config_compaction(topic),
         .id = partition->log,
@@ -290,12 +290,12 @@ static void fill_start_msg(const struct metadata_manager *manager,
             (uint32_t)topic_config_number(topic, TOPIC_CONFIG_DECOMPRESSED_BYTES),
         .in_sync_min = topic_config_in_sync_min(topic, partition->replica_count),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
-        .is_compact_only = cleanup == PYR_CLEANUP_COMPACT,
+        .is_compact_only = cleanup == TOPIC_CLEANUP_COMPACT,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
         .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS),
-        .table = {partition->number, is_table ? topic->partition_count : 0,
-                  (enum pyr_table_partitioner)topic_config_number(topic,
-                                                                  TOPIC_CONFIG_TABLE_PARTITIONER)}};
+        .table = {
+            partition->number, is_table ? topic->partition_count : 0,
+            (enum table_partitioner)topic_config_number(topic, TOPIC_CONFIG_TABLE_PARTITIONER)}};
     msg->options.segment_bytes = segment_roll_bytes(topic, msg->options.retention_bytes);
     msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
     apply_sync_policy(topic, manager->broker->node, &msg->options);

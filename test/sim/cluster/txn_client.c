@@ -34,7 +34,8 @@ const char *txn_client_topic(enum sim_txn_log log)
 
 struct wire_message txn_client_create_request(enum sim_txn_log log, struct sim_settings settings)
 {
-    settings.cleanup_policy = log >= SIM_TXN_COMPACTED ? PYR_CLEANUP_COMPACT : PYR_CLEANUP_DELETE;
+    settings.cleanup_policy =
+        log >= SIM_TXN_COMPACTED ? TOPIC_CLEANUP_COMPACT : TOPIC_CLEANUP_DELETE;
     settings.table = log == SIM_TXN_TABLE ? SIM_TABLE_ON : 0;
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{3, (uint8_t)log}},

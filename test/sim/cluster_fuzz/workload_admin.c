@@ -193,7 +193,8 @@ static struct wire_message message_of(const struct fuzz *fuzz,
     memcpy(id.value, request->id.value, sizeof id.value);
     switch (request->action) {
     case CLUSTER_ACTION_CREATE:
-        settings.cleanup_policy = change->is_compacted ? PYR_CLEANUP_COMPACT : PYR_CLEANUP_DELETE;
+        settings.cleanup_policy =
+            change->is_compacted ? TOPIC_CLEANUP_COMPACT : TOPIC_CLEANUP_DELETE;
         message.as.topic_create =
             (struct wire_topic_create){.request = id,
                                        .name = text,

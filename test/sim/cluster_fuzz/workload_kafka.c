@@ -312,7 +312,7 @@ static void stream_begin(struct fuzz *fuzz, struct kafka_writer *writer)
         .log = topic->partitions[partition].log,
         .producer = -1,
         .is_compacted =
-            topic_config_number(&topic->topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_COMPACT,
+            topic_config_number(&topic->topic, TOPIC_CONFIG_CLEANUP) == TOPIC_CLEANUP_COMPACT,
         .is_kafka = true};
     /* Half of the clients start with a stale leader, which refuses their first batches. */
     writer->node = number;

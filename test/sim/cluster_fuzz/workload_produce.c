@@ -190,7 +190,7 @@ static bool stream_begin(struct fuzz *fuzz,
                                    .log = partition->log,
                                    .leader = partition->leader,
                                    .is_compacted = topic_number_of(topic, TOPIC_CONFIG_CLEANUP) ==
-                                                   PYR_CLEANUP_COMPACT};
+                                                   TOPIC_CLEANUP_COMPACT};
     memcpy(stream->name, writer->name, NAME_BYTES);
     (void)snprintf(name, sizeof name, "%s-%u", writer->name, partition->number);
     stream->key = dir_shard_key(name);

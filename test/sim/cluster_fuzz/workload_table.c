@@ -39,7 +39,7 @@ void table_clients_init(struct fuzz *fuzz)
 
 uint32_t table_partition_of(const struct fuzz *fuzz, struct bytes key)
 {
-    return (uint32_t)partitioner_table_partition(PYR_TABLE_TAGGED, key,
+    return (uint32_t)partitioner_table_partition(PARTITIONER_TAGGED, key,
                                                  (int32_t)fuzz->options->table_partitions);
 }
 
@@ -118,7 +118,7 @@ static void client_begin(struct fuzz *fuzz, struct table_client *client)
 static struct wire_message create_request(const struct fuzz *fuzz)
 {
     const struct fuzz_options *options = fuzz->options;
-    const struct sim_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+    const struct sim_settings settings = {.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                           .segment_bytes = options->table_segment_bytes,
                                           .tombstone_retention_ms = options->table_tombstone_ms,
                                           .dirty_percent = options->table_fillers > 0 ? 1 : 0,

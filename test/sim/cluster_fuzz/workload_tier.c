@@ -230,7 +230,7 @@ static void alter_topic(struct fuzz *fuzz, const struct wire_topic *topic)
     for (uint32_t index = 0; index < topic->config_count; index++) {
         is_tiered |= bytes_equal(topic->configs[index].name, changes[0].name);
     }
-    if (topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_DELETE &&
+    if (topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == TOPIC_CLEANUP_DELETE &&
         (is_own || !is_tiered)) {
         prng_fill(&tier->prng,
                   (struct bytes_mut){message.as.topic_alter.request.value, REQUEST_ID_BYTES});

@@ -489,7 +489,7 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
 
 /* Make the fake topic a table with the partitioner @name, or a plain topic if that is NULL. Return
  * the client's partitioner after a refresh. */
-static enum pyr_table_partitioner partitioner_change(struct fixture *fixture, const char *name)
+static enum table_partitioner partitioner_change(struct fixture *fixture, const char *name)
 {
     struct client_topic *none = nullptr;
     (void)pthread_mutex_lock(&fixture->cluster->lock);
@@ -503,9 +503,9 @@ TEST(client, follows_the_partitioner_of_an_open_topic)
 {
     struct fixture fixture = fixture_open();
 
-    CHECK_INT(partitioner_change(&fixture, "crc32"), PYR_TABLE_CRC32);
-    CHECK_INT(partitioner_change(&fixture, nullptr), PYR_TABLE_MURMUR2);
-    CHECK_INT(partitioner_change(&fixture, "tagged"), PYR_TABLE_TAGGED);
+    CHECK_INT(partitioner_change(&fixture, "crc32"), PARTITIONER_CRC32);
+    CHECK_INT(partitioner_change(&fixture, nullptr), PARTITIONER_MURMUR2);
+    CHECK_INT(partitioner_change(&fixture, "tagged"), PARTITIONER_TAGGED);
 
     /* A lagging node that is not the controller cannot bring an old partitioner back. */
     struct client_topic *none = nullptr;
@@ -514,7 +514,7 @@ TEST(client, follows_the_partitioner_of_an_open_topic)
     fixture.cluster->partitioner = "crc32";
     (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK(client_topic_open(fixture.client, "nothing", 200, &none, nullptr) != PYR_OK);
-    CHECK_INT(client_topic_partitioner(fixture.topic), PYR_TABLE_TAGGED);
+    CHECK_INT(client_topic_partitioner(fixture.topic), PARTITIONER_TAGGED);
 
     fixture_close(&fixture);
 }

@@ -49,8 +49,8 @@ static struct metadata_record sample(enum metadata_record_kind kind)
             .owner = {0x8807060504030201, {"ann"}},
             .partition_count = 3,
             .rules = {3, 2, 2, true},
-            .numbers = {PARTITION_POLICY_BATCH, 5, BATCH_CODEC_GZIP, PYR_CLEANUP_COMPACT_DELETE, 6,
-                        7, 8, 9, 11, 12, 13, 14},
+            .numbers = {PARTITION_POLICY_BATCH, 5, BATCH_CODEC_GZIP, TOPIC_CLEANUP_COMPACT_DELETE,
+                        6, 7, 8, 9, 11, 12, 13, 14},
             .state = CLUSTER_TOPIC_DELETED,
             .since_ms = 10};
     } else if (kind == METADATA_RECORD_GROUP_CONFIG) {

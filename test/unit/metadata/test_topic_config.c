@@ -144,7 +144,7 @@ TEST(topic_config, a_table_is_compacted_and_keeps_its_keys_in_place)
     CHECK_INT(change(&test, unset("pyralog.table.partitioner")), PYR_ERR_INVALID);
     CHECK_INT(change(&test, set("cleanup.policy", "compact,delete")), PYR_ERR_INVALID);
     CHECK_VALUE(&test, TABLE, "true");
-    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_TABLE_PARTITIONER), PYR_TABLE_CRC32);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_TABLE_PARTITIONER), PARTITIONER_CRC32);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_TABLE_MEMORY), 4096);
 
     CHECK_INT(change(&test, unset("pyralog.table")), PYR_OK);
@@ -212,7 +212,7 @@ TEST(topic_config, converts_values_to_settings)
     CHECK_INT(create(&test, (struct cluster_create_request){.configs = {items, 12, false}}),
               PYR_OK);
 
-    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), PYR_CLEANUP_COMPACT_DELETE);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), TOPIC_CLEANUP_COMPACT_DELETE);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 1);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), 1);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_BYTES), 8192);
@@ -294,7 +294,7 @@ TEST(topic_config, applies_retention_only_with_the_delete_policy)
     CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_SUBTRACT, "cleanup.policy", "delete,compact")),
               PYR_OK);
     CHECK_VALUE(&test, CLEANUP, "");
-    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), PYR_CLEANUP_DELETE);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), TOPIC_CLEANUP_DELETE);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
 
     CHECK_INT(change(&test, unset("cleanup.policy")), PYR_OK);
@@ -589,14 +589,14 @@ TEST(topic_config, follows_no_default_that_conflicts)
 {
     struct config_case test;
     case_begin(&test);
-    set_default(&test, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_COMPACT);
+    set_default(&test, TOPIC_CONFIG_CLEANUP, TOPIC_CLEANUP_COMPACT);
     CHECK_INT(
         create(&test, (struct cluster_create_request){.name = OFFSETS_TOPIC, .is_internal = true}),
         PYR_OK);
     CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
     CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_OK);
 
-    set_default(&test, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_DELETE);
+    set_default(&test, TOPIC_CONFIG_CLEANUP, TOPIC_CLEANUP_DELETE);
     set_default(&test, TOPIC_CONFIG_RETENTION_MS, 5000);
     set_default(&test, TOPIC_CONFIG_SEGMENT_BYTES, 8192);
     CHECK_INT(inherit(&test), 1);

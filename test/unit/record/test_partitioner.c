@@ -45,9 +45,9 @@ TEST(partitioner_table_partition, hashes_only_the_tag)
 
     for (size_t index = 0; index < sizeof hashed / sizeof *hashed; index++) {
         const struct bytes key = bytes_of_text(hashed[index][0]);
-        CHECK_INT(partitioner_table_partition(PYR_TABLE_TAGGED, key, INT32_MAX),
+        CHECK_INT(partitioner_table_partition(PARTITIONER_TAGGED, key, INT32_MAX),
                   partitioner_partition(bytes_of_text(hashed[index][1]), INT32_MAX));
-        CHECK_INT(partitioner_table_partition(PYR_TABLE_MURMUR2, key, INT32_MAX),
+        CHECK_INT(partitioner_table_partition(PARTITIONER_MURMUR2, key, INT32_MAX),
                   partitioner_partition(key, INT32_MAX));
     }
 }

@@ -344,7 +344,7 @@ TEST(partitioner, crc32_agrees_with_librdkafka)
         int32_t partitions = (int32_t)prng_between(&prng, 1, 5000);
 
         CHECK_INT(
-            partitioner_table_partition(PYR_TABLE_CRC32, (struct bytes){key, count}, partitions),
+            partitioner_table_partition(PARTITIONER_CRC32, (struct bytes){key, count}, partitions),
             rd_kafka_msg_partitioner_consistent(nullptr, key, count, partitions, nullptr, nullptr));
     }
 }

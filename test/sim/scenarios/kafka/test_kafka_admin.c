@@ -272,7 +272,7 @@ TEST(kafka_admin, alters_configurations_incrementally)
     const struct metadata_view *view = service_metadata(cluster_sim_broker(cluster, 3, 0));
     CHECK_INT(topic_config_number(&view_topic_by_name(view, ask_text(ASK_TOPIC))->topic,
                                   TOPIC_CONFIG_CLEANUP),
-              PYR_CLEANUP_COMPACT_DELETE);
+              TOPIC_CLEANUP_COMPACT_DELETE);
     CHECK_INT(cluster_config_or(&view->shared_config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
     CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_LEADER_THROTTLE, -1), 1000);
     CHECK(!view->config.is_set[cluster_config_key_of(TOPIC_CONFIG_RETENTION_MS)]);

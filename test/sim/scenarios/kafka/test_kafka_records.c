@@ -411,7 +411,7 @@ TEST(kafka_records, compaction_keeps_a_tombstone_that_ends_the_log)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 3));
-    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                            .max_compaction_lag_ms = 1000,
                                                            .tombstone_retention_ms = 1000});
     for (int32_t count = 0; count < 3; count++) {
@@ -439,7 +439,7 @@ TEST(kafka_records, fetch_continues_past_a_segment_that_compaction_has_emptied)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 7));
-    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                            .max_compaction_lag_ms = 60000,
                                                            .tombstone_retention_ms = 1000});
     CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
@@ -456,7 +456,7 @@ TEST(kafka_records, fetch_continues_past_a_segment_that_compaction_has_emptied)
 
 TEST(kafka_records, native_trim_follows_the_cleanup_policy)
 {
-    for (int policy = PYR_CLEANUP_DELETE; policy <= PYR_CLEANUP_COMPACT + 1; policy++) {
+    for (int policy = TOPIC_CLEANUP_DELETE; policy <= TOPIC_CLEANUP_COMPACT + 1; policy++) {
         struct connection connection;
         struct wire_message trim = {.kind = WIRE_LOG_TRIM,
                                     .shard = ASK_SHARD,
@@ -471,7 +471,7 @@ TEST(kafka_records, native_trim_follows_the_cleanup_policy)
         CHECK(cluster_sim_request(connection.cluster, leader, &trim, 6 * NS_PER_S, &response));
 
         fetch(&connection, 1);
-        CHECK_INT(connection.record_count, policy == PYR_CLEANUP_COMPACT);
+        CHECK_INT(connection.record_count, policy == TOPIC_CLEANUP_COMPACT);
         close_all(&connection, 1);
     }
 }

@@ -244,9 +244,9 @@ static void use_coordinators(void)
 static void create_everything(void)
 {
     create_topic("events", (struct sim_settings){.retention_ms = WEEK_MS});
-    create_topic("states", (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+    create_topic("states", (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                  .max_compaction_lag_ms = WEEK_MS});
-    create_topic("table", (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+    create_topic("table", (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                 .table = SIM_TABLE_ON});
     create_topic("deleted", (struct sim_settings){0});
     create_topic(OFFSETS_TOPIC, (struct sim_settings){0});

@@ -199,7 +199,7 @@ static void check_deletes_from_largest_topic(int32_t nodes)
     struct site site;
     start(&site, nodes, 2);
     allow_deletion(&site);
-    create(&site, "state", 1, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+    create(&site, "state", 1, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT});
     create(&site, "small", 1, (struct sim_settings){0});
     create(&site, "wide", 4, (struct sim_settings){0});
     CHECK_INT(produce(&site, "state-0", 70), PYR_OK);
@@ -259,7 +259,7 @@ TEST(disk_policy, keeps_the_newest_records_of_an_idle_topic)
     create(&site, "idle", 1, (struct sim_settings){0});
     CHECK_INT(produce(&site, "idle-0", 60), PYR_OK);
     /* More logs make the segments smaller, so the next batch of the idle log starts a new one. */
-    create(&site, "state", 30, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+    create(&site, "state", 30, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT});
 
     CHECK_INT(produce(&site, "state-0", 1000), PYR_ERR_DISK_FULL);
 
@@ -319,7 +319,7 @@ TEST(disk_policy, frees_space_for_the_snapshot_of_a_table)
     allow_deletion(&site);
     create(&site, "bulk", 1, (struct sim_settings){0});
     create(&site, "table", 1,
-           (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .table = SIM_TABLE_ON});
+           (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .table = SIM_TABLE_ON});
     CHECK_INT(produce(&site, "table-0", 64), PYR_OK);
     CHECK_INT(produce(&site, "bulk-0", 300), PYR_OK);
     CHECK(start_of(&site, "bulk-0") > 0);

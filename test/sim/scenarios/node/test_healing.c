@@ -189,7 +189,7 @@ SLOW_TEST(healing, lookup_by_time_starts_the_repair_of_a_bad_sector)
 SLOW_TEST(healing, follower_with_a_slow_disk_copies_a_compacted_log_once)
 {
     struct fixture fixture;
-    int32_t leader = start(&fixture, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+    int32_t leader = start(&fixture, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                            .max_compaction_lag_ms = 3000});
     int32_t slow = (leader + 1) % NODES;
     cluster_sim_crash(fixture.cluster, slow);

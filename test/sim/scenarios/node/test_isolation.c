@@ -46,7 +46,7 @@ static void world_begin(struct world *world, bool is_compacted)
                                                       .timeout_ms = 5000}};
     struct sim_settings settings = {.segment_bytes = 16384};
     if (is_compacted) {
-        settings.cleanup_policy = PYR_CLEANUP_COMPACT;
+        settings.cleanup_policy = TOPIC_CLEANUP_COMPACT;
         settings.dirty_percent = 1;
         settings.tombstone_retention_ms = 1000;
     }

@@ -348,7 +348,7 @@ TEST(loss, a_compacted_segment_takes_no_copies_from_a_backup)
 {
     struct fixture fixture;
     fixture_start(&fixture, ASK_TOPIC,
-                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+                  (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT});
     fixture_produce(&fixture, 2 * RECORDS);
     fixture_compact(&fixture, RECORDS);
     fixture_damage_while_stopped(&fixture, fixture_partition(&fixture)->cleaned.end - 1, DAMAGE_BIT,
@@ -434,7 +434,7 @@ TEST(loss, a_table_has_an_older_value_only_after_the_loss_is_accepted)
     struct fixture fixture;
     fixture_start(
         &fixture, ASK_TOPIC,
-        (struct sim_settings){.table = SIM_TABLE_ON, .cleanup_policy = PYR_CLEANUP_COMPACT});
+        (struct sim_settings){.table = SIM_TABLE_ON, .cleanup_policy = TOPIC_CLEANUP_COMPACT});
     fixture_produce(&fixture, RECORDS);
     fixture_damage_while_stopped(&fixture, RECORDS, DAMAGE_BIT, BLOCK_BYTES);
     int64_t lost = survey(&fixture).first_failed;

@@ -924,7 +924,7 @@ TEST(loss, a_log_with_transactions_that_compaction_has_settled_is_not_used)
     static struct workload load;
     struct fixture *fixture = &load.fixture;
     char path[PATH_BYTES_MAX];
-    workload_start_topic(&load, 1, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+    workload_start_topic(&load, 1, (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT});
     write_record(&load, &load.writers[0]);
     end_transaction(&load, &load.writers[0], false);
     fixture->end = 2;

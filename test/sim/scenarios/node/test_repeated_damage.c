@@ -103,8 +103,9 @@ TEST(repeated_damage, missing_records_after_a_rewritten_segment_do_not_pass_for_
  * segment's .log from before, which the caller must free(). */
 static struct bytes_mut start_with_compacted_end(struct fixture *fixture)
 {
-    fixture_start(fixture, "keys",
-                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_start(
+        fixture, "keys",
+        (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .dirty_percent = 1});
     fixture_produce(fixture, SEGMENT_RECORDS + 1);
     fixture_run_s(fixture, 10);
     const struct bytes_mut original = sim_damage_read(disk_of(fixture), find_paths(fixture, 0).log);
@@ -196,7 +197,7 @@ TEST(repeated_damage, a_whole_segment_from_before_a_compaction_does_not_bring_ba
         if (turn < 2) {
             fixture_start(
                 &fixture, "keys",
-                (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+                (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .dirty_percent = 1});
             fixture_produce(&fixture, SEGMENT_RECORDS + 1);
         } else {
             free(start_with_compacted_end(&fixture).data);
@@ -451,8 +452,9 @@ TEST(repeated_damage, a_trimmed_log_opens_with_a_snapshot_that_is_ahead_of_it)
 TEST(repeated_damage, a_compacted_log_opens_without_its_snapshot_and_says_so)
 {
     struct fixture fixture;
-    fixture_start(&fixture, "keys",
-                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_start(
+        &fixture, "keys",
+        (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .dirty_percent = 1});
     /* Each start adds an internal entry. Compaction leaves one placeholder for them all. */
     for (int turn = 0; turn < 3; turn++) {
         fixture_produce(&fixture, 1);
@@ -515,8 +517,9 @@ TEST(repeated_damage, a_log_that_starts_inside_a_batch_survives_the_loss_of_its_
 TEST(repeated_damage, compaction_has_an_unreadable_index_rebuilt)
 {
     struct fixture fixture;
-    fixture_start(&fixture, "keys",
-                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_start(
+        &fixture, "keys",
+        (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .dirty_percent = 1});
     fixture_produce(&fixture, KEYS + SEGMENT_RECORDS + 5);
     fixture_run_s(&fixture, 60);
 
@@ -662,8 +665,9 @@ TEST(repeated_damage, accepting_one_loss_does_not_drop_another_of_the_same_size)
 TEST(repeated_damage, an_index_from_before_a_compaction_costs_no_records)
 {
     struct fixture fixture;
-    fixture_start(&fixture, "keys",
-                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_start(
+        &fixture, "keys",
+        (struct sim_settings){.cleanup_policy = TOPIC_CLEANUP_COMPACT, .dirty_percent = 1});
     fixture_produce(&fixture, SEGMENT_RECORDS + 1);
     fixture_run_s(&fixture, 10);
     const struct segment_paths first = find_paths(&fixture, 0);

@@ -256,7 +256,7 @@ static void damage_compacted_replicas(struct scene *scene, struct txn_client *cl
 static void check_lagging_copy(bool purges)
 {
     const struct sim_settings settings = {.segment_bytes = SEGMENT_BYTES,
-                                          .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                          .cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                           .dirty_percent = 1,
                                           .tombstone_retention_ms = purges ? 1000 : 0};
     struct scene scene;
@@ -327,7 +327,7 @@ static uint64_t scan_keys(struct scene *scene, struct txn_client *client)
 /* LOS-2 */
 TEST(shared_loss, a_lagging_table_forgets_a_transaction_whose_marker_was_dropped)
 {
-    const struct sim_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+    const struct sim_settings settings = {.cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                           .table = SIM_TABLE_ON};
     struct scene scene;
     scene_start(&scene, NODES);

@@ -45,7 +45,7 @@ void create(struct world *world, const char *name, struct sim_settings settings)
 void world_begin(struct world *world, struct sim_settings settings)
 {
     settings.table = settings.table ? settings.table : SIM_TABLE_ON;
-    settings.cleanup_policy = PYR_CLEANUP_COMPACT;
+    settings.cleanup_policy = TOPIC_CLEANUP_COMPACT;
     settings.replication_factor = NODES;
     const struct cluster_sim_options options = {.nodes = NODES,
                                                 .seed = 27,

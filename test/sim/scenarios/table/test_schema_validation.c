@@ -28,7 +28,7 @@ static void create_data(struct world *world)
 
     *world = (struct world){.cluster = cluster_sim_create(&options),
                             .settings = {.table = SIM_TABLE_ON,
-                                         .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                         .cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                          .replication_factor = 1,
                                          .write_quorum = 1,
                                          .read_quorum = 1}};

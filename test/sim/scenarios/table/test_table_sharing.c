@@ -82,7 +82,7 @@ static struct served create(struct cluster_sim *cluster,
                                                        .partition_count = partitions,
                                                        .timeout_ms = 5000}};
     sim_put_settings(&request, (struct sim_settings){.table = SIM_TABLE_ON,
-                                                     .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                     .cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                      .replication_factor = NODES,
                                                      .table_indexes = ask_text(indexes)});
     struct served table = {.cluster = cluster};
@@ -268,7 +268,7 @@ static void set_table_mode(const struct served *table, uint8_t mode)
     struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.request = {{mode}}, .timeout_ms = 5000}};
     sim_put_settings(&request, (struct sim_settings){.table = mode,
-                                                     .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                     .cleanup_policy = TOPIC_CLEANUP_COMPACT,
                                                      .replication_factor = NODES});
 
     memcpy(request.as.topic_alter.topic.value, cluster_log_topic(&table->log, &(int32_t){0}).value,

@@ -59,7 +59,7 @@ static void world_begin(struct world *world, struct sim_settings settings)
                                                 .link_ns = NS_PER_MS / 5,
                                                 .shards = {1, 1, 1}};
     settings.table = SIM_TABLE_ON;
-    settings.cleanup_policy = PYR_CLEANUP_COMPACT;
+    settings.cleanup_policy = TOPIC_CLEANUP_COMPACT;
     settings.replication_factor = NODES;
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{1}},
