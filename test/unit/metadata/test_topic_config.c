@@ -11,7 +11,7 @@
 #include "metadata/decommission.h"
 #include "metadata/inheritance.h"
 #include "metadata_case.h"
-#include "pyralog/client.h"
+#include "record/partitioner.h"
 #include "wire/topic_row.h"
 
 struct config_case {
