@@ -362,6 +362,27 @@ TEST(replica_messages, sends_no_part_of_an_uncommitted_batch)
     trio_deinit();
 }
 
+/* A leader that has forgotten the epoch of a batch can never confirm that batch to this replica. */
+TEST(replica_messages, awaits_no_commit_for_a_snapshot_unless_the_epoch_is_known)
+{
+    struct replica_proposal proposal;
+    struct bytes_mut space;
+    int leader = begin(1);
+    struct replica *replica = trio.nodes[leader].replica;
+    CHECK_INT(replica_reserve(replica, 200, &space, nullptr), PYR_OK);
+    CHECK_INT(replica_append(replica, batch_of(space, 2).count, 0, &proposal, nullptr), PYR_OK);
+    replica_step(replica);
+    struct peer_msg request = message_from((leader + 1) % REPLICAS, CONSENSUS_REPAIR);
+    struct consensus_repair *wanted = &request.message.as.repair;
+    *wanted = (struct consensus_repair){REPAIR_SUBJECT_SNAPSHOT, proposal.offset,
+                                        .offset_end = proposal.offset};
+
+    CHECK_WITH(wanted->boundary.epoch, replica->partition->epoch,
+               response_count(leader, &request) == 0);
+    CHECK_INT(response_count(leader, &request), 1);
+    trio_deinit();
+}
+
 TEST(replica_messages, limits_what_it_does_for_repair_requests)
 {
     int leader = begin(10);

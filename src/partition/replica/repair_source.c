@@ -94,7 +94,8 @@ static bool has_other_batch(const struct replica *replica, const struct consensu
         return false;
     }
     if (!epoch_is_valid(wanted->boundary.epoch)) {
-        return is_copy(wanted); /* The requester of a range verifies it by its hashes. */
+        /* The requester of a range verifies it by its hashes. */
+        return wanted->subject != REPAIR_SUBJECT_RANGE;
     }
     return epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
 }
