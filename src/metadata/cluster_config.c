@@ -44,7 +44,7 @@ static struct setting_row row_of(enum cluster_config_key key)
     return (struct setting_row){info->node_key, info->broker_name, 0, SHARED};
 }
 
-/* The node's configuration counts cleanup policies from 0, and a topic from TOPIC_CLEANUP_DELETE. */
+/* A node's configuration counts cleanup policies from 0, and a topic from TOPIC_CLEANUP_DELETE. */
 static int64_t first_choice(enum cluster_config_key key)
 {
     return key == cluster_config_key_of(TOPIC_CONFIG_CLEANUP) ? TOPIC_CLEANUP_DELETE : 0;

@@ -22,8 +22,8 @@ int32_t partitioner_partition(struct bytes key, int32_t partition_count);
 
 /* How a table maps keys to partitions. Producers that write to the table must do the same. */
 enum table_partitioner {
-    /* Like PARTITIONER_MURMUR2, but if a key contains a {tag}, only the tag is hashed. Keys with the
-     * same tag therefore share a partition, and can be written atomically. */
+    /* Like PARTITIONER_MURMUR2, but if a key contains a {tag}, only the tag is hashed. Keys with
+     * the same tag therefore share a partition, and can be written atomically. */
     PARTITIONER_TAGGED = 0,
     PARTITIONER_MURMUR2 = 1, /* The murmur2 hash of the key, as in Kafka's Java producer. */
     PARTITIONER_CRC32 = 2,   /* The CRC-32 of the key, as in librdkafka and kcat. */

@@ -244,8 +244,8 @@ static enum pyr_err compare_batch_at(struct fill *fill,
     return is_absent ? PYR_OK : err;
 }
 
-/* Check that the topic was restored from this backup, at least up to damage_end(). Compare the batch
- * at that offset, and then the backup's last one, in case the former is damaged. */
+/* Check that the topic was restored from this backup, at least up to damage_end(). Compare the
+ * batch at that offset, and then the backup's last one, in case the former is damaged. */
 static enum pyr_err check_restored(struct fill *fill, struct pyr_error *reterr)
 {
     const int64_t offsets[] = {damage_end(fill), manifest_number(fill->partition, "end") - 1};
