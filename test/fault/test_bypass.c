@@ -866,3 +866,37 @@ TEST(bypass, power_loss_during_recovery_keeps_the_last_batch)
     }
     shard_case_destroy(&rig.fixture);
 }
+
+/* Zeros in place of missing blocks would pass this batch's checksum. The flush would then skip
+ * blocks that the file does not have. */
+TEST(bypass, a_batch_of_zeros_is_missing_if_its_file_is_too_short)
+{
+    static struct rig rig;
+    static const uint8_t zeros[16 * KIB];
+    static uint8_t memory[32 * KIB];
+    struct sim_disk *disk = sim_disk_create();
+    struct builder builder;
+    size_t taken = 0;
+    rig_prepare(&rig, disk, true);
+    int64_t offset = rig.log->offset_end;
+    int64_t position = bypass_position(rig.log);
+    uint64_t before = bypassed(&rig);
+
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &(struct record){.value = {zeros, sizeof zeros}}, nullptr),
+              PYR_OK);
+    const struct bytes batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
+    batch_set_offset_and_epoch((struct bytes_mut){memory, batch.count}, offset, rig.log->epoch);
+    CHECK_INT(partition_append_follower(rig.log, batch, 0, &taken, nullptr), PYR_OK);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    CHECK(bypassed(&rig) > before);
+    shard_case_crash(&rig.fixture);
+    CHECK(sim_disk_truncate(disk, SEGMENT_PATH, position));
+
+    CHECK_INT(rig_open(&rig, disk, true, 3), PYR_OK);
+
+    rig.fixture.shard->files.checks_files = true;
+    save(&rig);
+    CHECK_INT(rig.log->offset_end, offset);
+    shard_case_destroy(&rig.fixture);
+}

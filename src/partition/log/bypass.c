@@ -109,12 +109,13 @@ enum pyr_err bypass_append(struct partition *partition,
 /* -- Reading back -- */
 
 /* Reassemble in @data the batches that bypassed the WAL with @entry: the partial blocks at both
- * ends come from @entry, and the whole blocks from the segment in @dir. Blocks that are missing or
- * unreadable stay zero. */
+ * ends come from @entry, and the whole blocks from the segment in @dir. Sets *@ret_count to the bytes
+ * that precede the end of that file. Unreadable blocks stay zero. */
 static enum pyr_err assemble(struct io *io,
                              const char *dir,
                              const struct wal_entry *entry,
                              uint8_t *data,
+                             size_t *ret_count,
                              struct pyr_error *reterr)
 {
     const struct wal_segment_ref *ref = &entry->segment;
@@ -128,8 +129,12 @@ static enum pyr_err assemble(struct io *io,
     segment_log_path(path, dir, ref->segment_base);
     int errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
                               ref->position + (int64_t)head, &count);
-    bool is_missing = errnum == ENOENT || io_error_is_damage(errnum);
-    return err_check_errno(reterr, is_missing ? 0 : errnum, "read '%s'", path);
+    bool is_unreadable = io_error_is_damage(errnum);
+
+    /* Zeros could pass a batch's checksum, but no later flush would write them (SEG-18). */
+    *ret_count = is_unreadable || count == blocks ? ref->count : head + count;
+    return err_check_errno(reterr, is_unreadable || errnum == ENOENT ? 0 : errnum, "read '%s'",
+                           path);
 }
 
 static bool is_well_formed(const struct wal_entry *entry)
@@ -160,9 +165,10 @@ enum pyr_err bypass_read(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading a batch of '%s'", dir);
     }
     ret_read->memory = data;
-    enum pyr_err err = assemble(io, dir, entry, data, reterr);
+    size_t count = 0;
+    enum pyr_err err = assemble(io, dir, entry, data, &count, reterr);
     size_t first = 0;
-    struct batch_iter iter = {.rest = {data, ref->count}};
+    struct batch_iter iter = {.rest = {data, count}};
     int64_t next = entry->offset;
     /* Compare each batch's offset and epoch with the expected ones, because the batch's checksum
      * does not cover those two fields. */
