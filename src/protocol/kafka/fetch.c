@@ -470,7 +470,11 @@ static void choose_replica(struct kafka_call *call,
     struct view_leader leader = view_leader(partition);
 
     if (leader.node.value != 0 && !node_id_equal(leader.node, self)) {
-        read->fetch.level = READ_LOCAL;
+        /* A client with an earlier epoch may take this node for the leader. The replica does not
+         * fence it if the replica has missed the election too, or has stopped. */
+        const struct op *op = &read->fetch.op;
+        bool is_outdated = op->has_leader_epoch && op->leader_epoch < leader.epoch;
+        read->fetch.level = is_outdated ? READ_LEADER : READ_LOCAL;
         return;
     }
     if (leader.node.value == 0 || rack.count == 0) {

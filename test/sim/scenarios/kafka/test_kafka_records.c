@@ -10,6 +10,7 @@
 #include "node/internal.h"
 #include "node/replica/leadership.h"
 #include "node/shard/metadata_view.h"
+#include "partition/replica/internal.h"
 #include "partition/state/producers.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
@@ -738,6 +739,33 @@ TEST(fetch_session, a_follower_serves_records_but_leaves_an_offset_out_of_range_
     client.changed = 1;
     poll_session(&client, WAIT_MS);
     CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
+    close_all(&client, 1);
+}
+
+/* A stopped replica never hears of the next epoch, so it cannot fence the consumer by itself. */
+TEST(fetch_session, a_former_leader_whose_replica_has_stopped_names_the_new_leader)
+{
+    struct connection client;
+    connect_to(&client, cluster_sim_bootstrap(3, 6));
+    create_topic(client.cluster, (struct sim_settings){0});
+    move_leader(client.cluster, 0);
+    open_session(&client, 16, 1);
+    const struct log_id log = topic_of(&client)->partitions[0].log;
+    client.leader_epoch = view_leader(topic_of(&client)->partitions).epoch;
+
+    for (uint32_t shard = 0; shard < cluster_sim_shard_count(client.cluster, 0); shard++) {
+        struct hosted_partition *hosted =
+            hosted_find(cluster_sim_broker(client.cluster, 0, shard), &log);
+        if (hosted) {
+            replica_fail(hosted->replica, &(struct pyr_error){.code = PYR_ERR_CORRUPT});
+        }
+    }
+    cluster_sim_run(client.cluster, 5 * NS_PER_S);
+    client.changed = 1;
+    poll_session(&client, WAIT_MS);
+
+    CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
+    CHECK(client.leader.leader_id > 1 && client.leader.leader_epoch > client.leader_epoch);
     close_all(&client, 1);
 }
 
