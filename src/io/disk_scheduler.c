@@ -55,6 +55,38 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
     atomic_store(&scheduler->bytes_per_s, rate); /* Another shard's update may be lost. */
 }
 
+static bool has_all_trials(const struct disk_scheduler *scheduler)
+{
+    return scheduler->with_flag.count >= DISK_SYNC_TRIALS &&
+           scheduler->separate.count >= DISK_SYNC_TRIALS;
+}
+
+bool disk_scheduler_is_trial(const struct disk_scheduler *scheduler, uint64_t bytes)
+{
+    return scheduler && bytes < DISK_STEP_BYTES_MIN && !has_all_trials(scheduler);
+}
+
+void disk_scheduler_on_trial(struct disk_scheduler *scheduler,
+                             bool syncs_separately,
+                             uint64_t spent_ns)
+{
+    struct sync_trials *trials = syncs_separately ? &scheduler->separate : &scheduler->with_flag;
+
+    if (trials->count++ == 0 || spent_ns < trials->fastest_ns) {
+        trials->fastest_ns = spent_ns; /* Another shard's update may be lost. */
+    }
+}
+
+bool disk_scheduler_syncs_separately(const struct disk_scheduler *scheduler, uint64_t bytes)
+{
+    if (disk_scheduler_is_trial(scheduler, bytes)) {
+        return scheduler->separate.count < scheduler->with_flag.count;
+    }
+    /* A separate sync costs a second request, and also waits for the device's other writes. */
+    return scheduler && has_all_trials(scheduler) &&
+           scheduler->separate.fastest_ns < scheduler->with_flag.fastest_ns * 2 / 3;
+}
+
 void disk_scheduler_probe(struct disk_scheduler *scheduler, struct io *io, const char *path)
 {
     /* The estimate needs a dozen writes to fall from fast to slow. */

@@ -18,6 +18,10 @@
  * shortens both the slot and the wait for it, so the rate settles where the work keeps up. Nothing
  * waits while no records are being appended.
  *
+ * The scheduler also picks how the WAL makes a write durable. Some consumer SSDs take twice as long
+ * for one RWF_DSYNC write as for a write and an fdatasync. So the first small durable writes are
+ * trials, which alternate between the two methods.
+ *
  * Invariants:
  *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.
  *
@@ -47,13 +51,22 @@
 #define DISK_WAIT_NS_MAX    UINT64_C(200000000)
 #define DISK_IDLE_NS        UINT64_C(50000000) /* The disk is idle this long after an append. */
 #define BACKLOG_FULL        1000U
+#define DISK_SYNC_TRIALS    16U /* For each method. */
 
 struct io;
+
+/* The trials of one method of making a write durable. */
+struct sync_trials {
+    _Atomic uint32_t count;
+    _Atomic uint64_t fastest_ns; /* Other work only adds time, so the fastest trial counts. */
+};
 
 struct disk_scheduler {
     _Atomic uint64_t free_ns;     /* The end of the last reserved slot. */
     _Atomic uint64_t idle_ns;     /* When the disk counts as idle, unless another append arrives. */
     _Atomic uint64_t bytes_per_s; /* The measured speed of the device, or 0 until it is known. */
+    struct sync_trials with_flag; /* One RWF_DSYNC write. */
+    struct sync_trials separate;  /* A write, and then an fdatasync. */
 };
 
 /** Return the backlog of work that has accumulated @amount, and must not accumulate over @limit. */
@@ -64,6 +77,18 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
 
 /** Record that a write of @bytes took @spent_ns. */
 void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns);
+
+/** Return whether a durable write of @bytes is a trial, which the caller must report to
+ * disk_scheduler_on_trial(). @scheduler may be NULL. */
+bool disk_scheduler_is_trial(const struct disk_scheduler *scheduler, uint64_t bytes);
+
+/** Record that a trial took @spent_ns. */
+void disk_scheduler_on_trial(struct disk_scheduler *scheduler,
+                             bool syncs_separately,
+                             uint64_t spent_ns);
+
+/** Return io_op.syncs_separately for a durable write of @bytes. @scheduler may be NULL. */
+bool disk_scheduler_syncs_separately(const struct disk_scheduler *scheduler, uint64_t bytes);
 
 /** Measure the device by writing a few MiB to the temporary file @path. After a failure, the
  * estimate stays as it is. Blocks. */

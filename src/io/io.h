@@ -310,8 +310,9 @@ enum io_op_kind {
 struct io_op {
     enum io_op_kind kind;
     bool is_durable; /* For IO_OP_WRITE: complete only once the data is on stable storage (IO-2). */
-    /* With io_uring, make the write durable with a separate fdatasync. The sync of RWF_DSYNC runs
-     * on the core that took the disk's interrupt, where a busy thread can delay it. */
+    /* Make the write durable with a separate fdatasync. Some devices do that faster. With io_uring,
+     * the sync of RWF_DSYNC also runs on the core that took the disk's interrupt, where a busy
+     * thread can delay it. */
     bool syncs_separately;
     /* Never execute the operation on the loop's thread, or on a thread that the loop's other
      * operations need. The loop must have job threads. */

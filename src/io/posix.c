@@ -97,7 +97,12 @@ static void perform(struct io_op *op)
     }
     case IO_OP_WRITE: {
         struct bytes span = {.data = op->data, .count = op->count};
-        error = io->ops->write_at(io, op->file, span, op->position, op->is_durable, &count);
+        bool must_sync = op->is_durable && op->syncs_separately;
+        error = io->ops->write_at(io, op->file, span, op->position, op->is_durable && !must_sync,
+                                  &count);
+        if (error == 0 && must_sync) {
+            error = io->ops->sync(io, op->file); /* IO-2 */
+        }
         break;
     }
     case IO_OP_SYNC:

@@ -682,6 +682,11 @@ static void flush_complete(struct io_transfer *transfer)
     if (wal->options.flush_ns) {
         histogram_record(wal->options.flush_ns, io_now_mono_ns(wal->io) - flush->start_ns, 1);
     }
+    if (flush->needs_durable && flush->bypass_bytes == 0 &&
+        disk_scheduler_is_trial(wal->options.scheduler, flush->header.bytes)) {
+        disk_scheduler_on_trial(wal->options.scheduler, transfer->syncs_separately,
+                                io_now_mono_ns(wal->io) - flush->first_write_ns);
+    }
     flush->state = WAL_FLUSH_STATE_WRITTEN;
     wal_flush_retire(wal);
     wal_poll(wal);
@@ -696,11 +701,14 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     ASSERT(wal->in_flight < wal->options.depth);
 
     int64_t position = wal_file_position_of(&wal->identity, flush->header.position);
+    bool syncs_separately =
+        flush->bypass_running > 0 ||
+        disk_scheduler_syncs_separately(wal->options.scheduler, flush->header.bytes);
     ASSERT(position >= WAL_FILE_DATA_POSITION);
     flush->transfer = (struct io_transfer){
         .kind = IO_OP_WRITE,
         .is_durable = flush->needs_durable,
-        .syncs_separately = flush->bypass_running > 0,
+        .syncs_separately = syncs_separately,
         .file = flush->file->file,
         .data = flush->data,
         .count = flush->header.bytes,

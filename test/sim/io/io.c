@@ -67,6 +67,12 @@ bool sim_is_idle(const struct sim *sim)
     return sim->event_count == 0;
 }
 
+void sim_set_sync_latency(struct sim *sim, uint64_t with_flag_ns, uint64_t separate_ns)
+{
+    sim->sync_with_flag_ns = with_flag_ns;
+    sim->sync_separate_ns = separate_ns;
+}
+
 void sim_set_latency(struct sim *sim, uint64_t ns_min, uint64_t ns_max)
 {
     ASSERT(ns_min <= ns_max);

@@ -153,6 +153,9 @@ bool sim_is_idle(const struct sim *sim);
 /** Set the latency range of later operations to @ns_min through @ns_max. */
 void sim_set_latency(struct sim *sim, uint64_t ns_min, uint64_t ns_max);
 
+/** Make later durable writes take @with_flag_ns longer, or @separate_ns if they sync separately. */
+void sim_set_sync_latency(struct sim *sim, uint64_t with_flag_ns, uint64_t separate_ns);
+
 /** Suspend the machine for @ns: the wall clock advances but the monotonic clock does not. */
 void sim_suspend(struct sim *sim, uint64_t ns);
 

@@ -51,6 +51,8 @@ struct sim {
     uint64_t now_ns;
     int64_t wall_step_ms;
     uint64_t slept_ns;
+    uint64_t sync_with_flag_ns; /* See sim_set_sync_latency(). */
+    uint64_t sync_separate_ns;
     uint64_t drop_count;
     uint64_t bad_sector_errors; /* How many have been returned, other than to buffered reads. */
     bool is_cold;

@@ -93,6 +93,9 @@ static void start_op(struct sim_loop *loop, struct io_op *op)
     loop->ops_in_flight++;
     file->loaded_position = op->kind == IO_OP_READ ? op->position : file->loaded_position;
     event.time_ns = draw_time_ns(sim, outcome.delay_ns);
+    if (op->kind == IO_OP_WRITE && op->is_durable) {
+        event.time_ns += op->syncs_separately ? sim->sync_separate_ns : sim->sync_with_flag_ns;
+    }
     if (op->kind == IO_OP_SYNC || op->kind == IO_OP_WRITE_BACK) {
         event.sync_point = disk_sync_begin(sim->disk, file->number);
         events_push(sim, event);
