@@ -869,7 +869,7 @@ TEST(bypass, power_loss_during_recovery_keeps_the_last_batch)
 
 /* Zeros in place of missing blocks would pass this batch's checksum. The flush would then skip
  * blocks that the file does not have. */
-TEST(bypass, a_batch_of_zeros_is_missing_if_its_file_is_too_short)
+TEST(bypass, a_batch_of_zeros_is_not_in_place_if_its_file_is_too_short)
 {
     static struct rig rig;
     static const uint8_t zeros[16 * KIB];

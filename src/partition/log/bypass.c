@@ -109,8 +109,9 @@ enum pyr_err bypass_append(struct partition *partition,
 /* -- Reading back -- */
 
 /* Reassemble in @data the batches that bypassed the WAL with @entry: the partial blocks at both
- * ends come from @entry, and the whole blocks from the segment in @dir. Sets *@ret_count to the bytes
- * that precede the end of that file. Unreadable blocks stay zero. */
+ * ends come from @entry, and the whole blocks from the segment in @dir.
+ * Blocks that are missing or unreadable stay zero. Sets *@ret_count to the bytes that precede the
+ * end of that file. */
 static enum pyr_err assemble(struct io *io,
                              const char *dir,
                              const struct wal_entry *entry,
@@ -131,7 +132,6 @@ static enum pyr_err assemble(struct io *io,
                               ref->position + (int64_t)head, &count);
     bool is_unreadable = io_error_is_damage(errnum);
 
-    /* Zeros could pass a batch's checksum, but no later flush would write them (SEG-18). */
     *ret_count = is_unreadable || count == blocks ? ref->count : head + count;
     return err_check_errno(reterr, is_unreadable || errnum == ENOENT ? 0 : errnum, "read '%s'",
                            path);
@@ -168,7 +168,7 @@ enum pyr_err bypass_read(struct io *io,
     size_t count = 0;
     enum pyr_err err = assemble(io, dir, entry, data, &count, reterr);
     size_t first = 0;
-    struct batch_iter iter = {.rest = {data, count}};
+    struct batch_iter iter = {.rest = {data, ref->count}};
     int64_t next = entry->offset;
     /* Compare each batch's offset and epoch with the expected ones, because the batch's checksum
      * does not cover those two fields. */
@@ -183,7 +183,8 @@ enum pyr_err bypass_read(struct io *io,
         next = batch_offset_end(&iter.header);
     }
     ret_read->batches = (struct bytes){data + first, iter.position - first};
-    ret_read->position += (int64_t)first;
+    /* Zeros in place of missing blocks can pass a checksum, but a flush must not skip them. */
+    ret_read->position = iter.position <= count ? ref->position + (int64_t)first : -1;
     ret_read->is_complete = iter.position == ref->count;
     return err;
 }

@@ -53,7 +53,7 @@ int64_t bypass_position(const struct partition *partition);
 struct bypass_read {
     uint8_t *memory;      /* The buffer that holds `batches`. The caller frees it with io_free(). */
     struct bytes batches; /* The intact batches, up to the first that is damaged or overwritten. */
-    int64_t position;     /* Where `batches` start in the segment. */
+    int64_t position;     /* Where `batches` start in the segment; -1 if it lacks them. */
     bool is_complete;     /* No batch is missing. */
 };
 
