@@ -294,7 +294,8 @@ typedef void pyr_assigned_fn(void *ctx, const struct pyr_progress *partitions, s
 
 /** Called when the @count @partitions of the last assignment are revoked; this is the last chance
  * to commit. If @is_lost, other members may already own them and a commit will fail. Runs inside a
- * poll, or when the consumer leaves. @partitions is valid only during the call. */
+ * poll, or when the consumer leaves. @partitions is valid only during the call. In both
+ * callbacks, polling, leaving and closing fail with PYR_ERR_INVALID. */
 typedef void pyr_revoked_fn(void *ctx,
                             const struct pyr_progress *partitions,
                             size_t count,

@@ -148,8 +148,8 @@ PYR_API enum pyr_err pyr_producer_open(struct pyr_client *client,
  * Flush and close @producer (NULL does nothing). No other call on it may be running. This does not
  * wait for the network if no record is pending, or after pyr_producer_cancel.
  *
- * Returns the error of that flush, and frees the producer even then. In a delivery callback, it
- * returns PYR_ERR_INVALID and does nothing.
+ * Returns the error of that flush, and frees the producer even then. PYR_ERR_INVALID always
+ * means that it was called in a delivery callback, and did nothing.
  */
 PYR_API enum pyr_err pyr_producer_close(struct pyr_producer *producer, struct pyr_error *reterr);
 

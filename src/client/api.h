@@ -114,6 +114,13 @@ enum pyr_err api_fetch_metadata(struct client *client,
                                 struct client_call *ret_call,
                                 struct pyr_error *reterr);
 
+/** Return @err, the result of a close that has freed its handle, but never PYR_ERR_INVALID, which
+ * means that the handle is still open. */
+static inline enum pyr_err api_closed_result(enum pyr_err err, struct pyr_error *reterr)
+{
+    return err == PYR_ERR_INVALID ? err_recode(reterr, PYR_ERR_OUTCOME_UNKNOWN) : err;
+}
+
 /** Mark this thread as running producer delivery callbacks. @callback_thread must stay valid until
  * api_callback_exit. */
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread);

@@ -77,6 +77,8 @@ static void assigned(void *ctx, const struct pyr_progress *partitions, size_t co
 static void revoked(void *ctx, const struct pyr_progress *partitions, size_t count, bool is_lost)
 {
     struct reader *reader = ctx;
+    CHECK_INT(pyr_consumer_leave(reader->consumer, 0, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_close(reader->consumer, nullptr), PYR_ERR_INVALID);
 
     CHECK(!is_lost);
     for (size_t index = 0; index < count; index++) {

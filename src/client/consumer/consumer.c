@@ -60,6 +60,7 @@ enum pyr_err pyr_consumer_close(struct pyr_consumer *consumer, struct pyr_error 
         return PYR_OK;
     }
     TRY(api_check_fork(consumer->client, reterr));
+    TRY(consumer_check_no_callback(consumer, reterr));
     enum pyr_err err = consumer_group_close(consumer, reterr);
     assign_requests_drop(consumer, nullptr, PYR_PARTITION_ALL);
     client_timer_stop(consumer->client->client, &consumer->metadata_timer);
@@ -75,7 +76,7 @@ enum pyr_err pyr_consumer_close(struct pyr_consumer *consumer, struct pyr_error 
     free(consumer->records);
     free(consumer->sources);
     free(consumer);
-    return err;
+    return api_closed_result(err, reterr);
 }
 
 /* -- Assignment -- */

@@ -81,6 +81,16 @@ static void partitions_describe(struct pyr_consumer *consumer)
 
 /* -- Assignment and revocation -- */
 
+enum pyr_err consumer_check_no_callback(const struct pyr_consumer *consumer,
+                                        struct pyr_error *reterr)
+{
+    if (consumer->membership && consumer->membership->is_in_callback) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot poll, leave or close a consumer from on_assigned or on_revoked");
+    }
+    return PYR_OK;
+}
+
 static void on_assigned(void *ctx, const struct client_assignment *assignments, uint32_t count)
 {
     struct pyr_consumer *consumer = ctx;
@@ -97,8 +107,10 @@ static void revocation_begin(struct pyr_consumer *consumer, bool is_lost)
 
     if (membership->options.on_revoked && membership->has_assignment) {
         partitions_describe(consumer);
+        membership->is_in_callback = true;
         membership->options.on_revoked(membership->options.ctx, membership->partitions,
                                        membership->partition_count, is_lost);
+        membership->is_in_callback = false;
     }
     membership->is_revoking = true;
     membership->has_assignment = false;
@@ -174,7 +186,9 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
                "group '%s': assigned %" PRIu32 " partitions", client_group_name(membership->group),
                count);
     if (membership->options.on_assigned) {
+        membership->is_in_callback = true;
         membership->options.on_assigned(membership->options.ctx, partitions, count);
+        membership->is_in_callback = false;
     }
     return PYR_OK;
 }
@@ -290,6 +304,7 @@ enum pyr_err pyr_consumer_leave(struct pyr_consumer *consumer,
                                 struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
+    TRY(consumer_check_no_callback(consumer, reterr));
     struct membership *membership = consumer->membership;
     uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
     if (!membership) {

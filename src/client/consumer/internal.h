@@ -65,6 +65,7 @@ struct membership {
     bool has_assignment;
     bool is_revoking; /* The revoked partitions wait for their last commit. */
     bool is_leaving;
+    bool is_in_callback; /* on_assigned or on_revoked of the application is running. */
     /* The partitions of the last assignment, in its order. They outlive its revocation, so that the
      * next assignment can take over their pauses. */
     struct pyr_progress *partitions;
@@ -220,6 +221,10 @@ void consumer_group_pause(struct membership *membership,
  * background commit.
  */
 enum pyr_err consumer_group_step(struct pyr_consumer *consumer, struct pyr_error *reterr);
+
+/** Return PYR_ERR_INVALID if a rebalance callback of the application is running. */
+enum pyr_err consumer_check_no_callback(const struct pyr_consumer *consumer,
+                                        struct pyr_error *reterr);
 
 /** Return when the next consumer_group_step is due, or IO_TIME_NEVER outside a group. */
 uint64_t consumer_group_due_ns(struct pyr_consumer *consumer);

@@ -363,6 +363,7 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
 static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
+    TRY(consumer_check_no_callback(consumer, reterr));
     if (consumer->membership && consumer->membership->is_leaving) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot poll while the consumer leaves its group; call "

@@ -210,7 +210,7 @@ enum pyr_err pyr_producer_close(struct pyr_producer *producer, struct pyr_error 
     (void)pthread_mutex_unlock(&producer->lock);
     ASSERT(producer->bytes == 0 && producer->unused_bytes == 0);
     producer_free(producer);
-    return err;
+    return api_closed_result(err, reterr);
 }
 
 void pyr_producer_cancel(struct pyr_producer *producer)
