@@ -295,7 +295,7 @@ enum pyr_err definition_check_kind(const struct log_definition *definition,
     }
     return err_set(reterr, PYR_ERR_INVALID,
                    "'%s' is a plain log, and as a table it would lose all but the last record of "
-                   "each key; open it with pyr_store_open_log%s",
+                   "each key; use pyr_store_open_log or pyr_store_delete_log%s",
                    name,
                    definition->lacks_options
                        ? ", or set replace_options if an earlier version wrote it as a table"
@@ -433,6 +433,7 @@ enum pyr_err definition_resolve(struct log_definition *definition,
         (definition->lacks_options && gives_options(request))) {
         definition->kind = request->kind;
         replace_options(definition, request);
+        return PYR_OK;
     }
     return check_options(definition, request, reterr);
 }

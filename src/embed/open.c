@@ -457,7 +457,17 @@ static enum pyr_err open_for_repair(struct pyr_store *store,
     if (!exists) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log or table '%s'", request->name);
     }
-    definition_apply(&(struct log_definition){0}, &options);
+
+    /* Segments keep their size, but neither retention nor compaction runs. */
+    struct log_definition stored = {0};
+    struct log_definition in_effect = {0};
+    char dir[PATH_BYTES_MAX];
+    dir_path(&store->dir, request->name, dir);
+    if (definition_load(&stored, store->io, dir, nullptr) == PYR_OK) {
+        in_effect.options[STORED_SEGMENT_BYTES] = stored.options[STORED_SEGMENT_BYTES];
+    }
+    definition_free(&stored, store->io);
+    definition_apply(&in_effect, &options);
     return log_attach(store, request, &options, ret_log, reterr);
 }
 

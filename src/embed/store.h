@@ -130,10 +130,16 @@ struct pyr_store {
 #define store_unlock(store) io_mutex_unlock(&(store)->lock)
 
 /** Acquire the catalog lock. */
-#define store_lock_catalog(store) ((void)pthread_mutex_lock(&(store)->catalog_lock))
+static inline void store_lock_catalog(struct pyr_store *store)
+{
+    (void)pthread_mutex_lock(&store->catalog_lock);
+}
 
 /** Release the catalog lock. */
-#define store_unlock_catalog(store) ((void)pthread_mutex_unlock(&(store)->catalog_lock))
+static inline void store_unlock_catalog(struct pyr_store *store)
+{
+    (void)pthread_mutex_unlock(&store->catalog_lock);
+}
 
 /** Return PYR_ERR_FORKED in a child of the process that opened @store, and PYR_OK otherwise.
  * Thread-safe. */

@@ -337,3 +337,18 @@ TEST(catalog, an_unmarked_log_of_0_4_0_becomes_a_table_at_its_first_write)
     CHECK_INT(count_records(&test), KEYS + 1);
     CHECK_CLOSE(test.store);
 }
+
+TEST(catalog, a_log_that_is_open_for_repair_keeps_its_segment_size)
+{
+    struct fixture test = start();
+
+    OPEN_LOG(&test, PYR_OK, .segment_bytes = 1 << 16, .retention_ms = 1);
+    CHECK_CLOSE(test.log);
+
+    OPEN_LOG(&test, PYR_OK, .for_repair = true);
+
+    CHECK_INT(test.log->options.segment_bytes, 1 << 16);
+    CHECK_INT(test.log->options.retention_ms, 0);
+    CHECK_CLOSE(test.log);
+    CHECK_CLOSE(test.store);
+}
