@@ -47,8 +47,9 @@ extern "C" {
  *
  * An open store follows its directory if that is renamed, and ignores chdir(). The library's
  * threads block all signals. A forked child does not inherit the store's lock. There, every
- * function that can fail returns PYR_ERR_FORKED, and closing has no effect. A write that would
- * exceed RLIMIT_FSIZE is treated as a full disk, and does not raise SIGXFSZ.
+ * function that can fail returns PYR_ERR_FORKED, except that an open reader of a table still sees
+ * the keys in memory, and closing has no effect. A write that would exceed RLIMIT_FSIZE is treated
+ * as a full disk, and does not raise SIGXFSZ.
  */
 
 /* The I/O backend used to write files. */
@@ -109,7 +110,7 @@ struct pyr_log_options {
 
     bool replace_options;     /* Replace all of the stored options, as if the log were new. */
     bool is_compacted;        /* Compact the log: keep only the latest record for each key. */
-    uint64_t segment_bytes;   /* Maximum segment size; at most 4 GiB - 1. Default: 1 GiB. */
+    uint64_t segment_bytes;   /* Maximum segment size, capped at 4 GiB - 1. Default: 1 GiB. */
     uint64_t segment_ms;      /* Roll the active segment at this age. Default: PYR_FOREVER. */
     uint64_t retention_ms;    /* Keep segments this long after an append. Default: PYR_FOREVER. */
     uint64_t retention_bytes; /* Delete the oldest segments above this. Default: PYR_FOREVER. */
@@ -456,7 +457,9 @@ PYR_API enum pyr_err pyr_log_backup(struct pyr_log *log,
  * Errors: those of pyr_store_open for the backup, and:
  *   PYR_ERR_CORRUPT      Damaged records without a copy remain. The message gives their offsets.
  *   PYR_ERR_FOREIGN      The backup has no copy of this log.
- *   PYR_ERR_UNSUPPORTED  The damaged part was compacted, so the backup cannot be used for it.
+ *   PYR_ERR_UNSUPPORTED  The damaged part was compacted, so the backup cannot be used for it. With
+ *                        accept_loss, its damaged records are dropped instead. Most of a table's
+ *                        log counts as compacted, even if no key was overwritten.
  *   PYR_ERR_LOCKED       @log belongs to an open table, or another thread is repairing it.
  */
 PYR_API enum pyr_err pyr_log_repair(struct pyr_log *log,

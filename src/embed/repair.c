@@ -154,7 +154,9 @@ static enum pyr_err read_backup(struct repair *repair, struct pyr_error *reterr)
     store_lock(log->store);
     enum pyr_err refusal = loss_check_fill(log->partition, ranges->rows[0].first.value, reterr);
     store_unlock(log->store);
-    TRY(refusal);
+    if (refusal != PYR_OK) {
+        return repair->options.accept_loss ? PYR_OK : refusal;
+    }
 
     if (!repair->backup) {
         TRY(log_open_backup(log, repair->options.backup, &repair->backup, reterr));
