@@ -89,7 +89,8 @@ PYR_API const char *pyr_err_name(enum pyr_err err);
 PYR_API const char *pyr_err_text(enum pyr_err err);
 
 /** Return whether a call that has failed with @err may succeed later, and repeating it cannot make
- * a change twice. This is false for PYR_ERR_OUTCOME_UNKNOWN: find out what happened first. */
+ * a change twice. This is false for PYR_ERR_OUTCOME_UNKNOWN: find out what happened first. A commit
+ * frees its transaction, so repeat that from its beginning. */
 PYR_API bool pyr_err_is_retryable(enum pyr_err err);
 
 /* -- Version --

@@ -870,15 +870,18 @@ PYR_API void pyr_kv_txn_abort(struct pyr_kv_txn *txn);
  *     puts(pyr_err_name(pyr_kv_close(kv, &error)));
  *
  * - pyr_kv_connect returns at once. The first reader, transaction, watch or write connects, and
- *   returns any error of that. Until then, the table has 0 partitions.
- * - A reader has one read in progress. Another read, or pyr_kv_release, gives it up. A
- *   transaction must finish each read, or be aborted. A read that gets no response within
- *   timeout_ms fails with PYR_ERR_UNREACHABLE.
+ *   returns any error of that. Until then, the table has 0 partitions, and pyr_kv_partition
+ *   returns 0.
+ * - A reader has one read in progress. To give it up, call pyr_kv_release, or start another read.
+ *   Otherwise any later call with the same arguments repeats it, and may return what the key held
+ *   at the first call. A transaction fails if it leaves a read unfinished. A read that gets no
+ *   response within timeout_ms fails with PYR_ERR_UNREACHABLE.
  * - After a call that returns false, pyr_kv_scan_error or pyr_kv_txn_error returns
  *   PYR_ERR_TIMEOUT if it must be repeated. pyr_kv_scan only starts the scan, and pyr_kv_pin only
  *   the pin, which pyr_kv_versions finishes.
  * - A watch opens in the background, in pyr_kv_watch_next, and has its own descriptor. Its
- *   position stays PYR_READ_END until the end has been looked up.
+ *   position stays PYR_READ_END until the end has been looked up, and it misses the changes until
+ *   then. To miss none, pass the result of pyr_kv_versions to pyr_kv_watch_resume.
  * - Write with pyr_kv_write_start and pyr_kv_txn_commit_start. All other writes return
  *   PYR_ERR_INVALID, and so do estimates, statistics, views and pyr_kv_events_done.
  */
@@ -902,10 +905,10 @@ PYR_API enum pyr_err pyr_kv_poll(struct pyr_kv *kv, int64_t timeout_ms, struct p
  * progress at the same time can take effect in any order.
  *
  * pyr_kv_poll calls @delivered with @ctx and the result. So does pyr_kv_close, which gives up the
- * writes that are in progress. @delivered must call neither of the two, and must not be NULL.
+ * writes that are in progress. In @delivered, which must not be NULL, both calls fail.
  *
  * If this call fails, nothing was started. PYR_ERR_TIMEOUT: the table is still connecting.
- * PYR_ERR_BUSY: 64 writes and commits are in progress.
+ * PYR_ERR_BUSY: 64 writes are in progress.
  */
 PYR_API enum pyr_err pyr_kv_write_start(struct pyr_kv *kv,
                                         const struct pyr_kv_change *changes,
@@ -915,7 +918,7 @@ PYR_API enum pyr_err pyr_kv_write_start(struct pyr_kv *kv,
                                         struct pyr_error *reterr);
 
 /** Start to commit @txn, which belongs to a polled table, as pyr_kv_write_start starts a write. The
- * transaction is freed whether or not this succeeds. */
+ * limit on writes does not apply. The transaction is freed whether or not this succeeds. */
 PYR_API enum pyr_err pyr_kv_txn_commit_start(struct pyr_kv_txn *txn,
                                              pyr_delivered *delivered,
                                              void *ctx,

@@ -351,6 +351,7 @@ enum pyr_err pyr_kv_close(struct pyr_kv *kv, struct pyr_error *reterr)
     TRY(check_no_children(kv, reterr));
     struct io *io = kv_io(kv);
     if (kv->served) {
+        TRY(served_check_no_callback(kv->served, "close", reterr));
         served_close(kv->served); /* The callbacks of its writes may still use @kv. */
         io_free(io, kv);
         return PYR_OK;

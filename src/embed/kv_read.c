@@ -107,17 +107,21 @@ enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
 
 /* -- Point lookups -- */
 
+static enum pyr_err check_key(struct pyr_kv_key key, struct pyr_error *reterr)
+{
+    if (!key.data && key.bytes > 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a key is NULL, but its length is not 0");
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err get_served(struct pyr_kv_reader *reader,
                                struct pyr_kv_key key,
                                struct pyr_kv_entry *ret_entry,
                                struct pyr_error *reterr)
 {
     struct pyr_kv_entry entry = {.value = nullptr};
-    enum pyr_err err = served_get_many(reader->served, &key, 1, &entry, reterr);
-    if (err == PYR_ERR_NOT_FOUND) { /* The table was deleted, which is not a missing key. */
-        return err_recode(reterr, PYR_ERR_CLOSED);
-    }
-    TRY(err);
+    TRY(served_get_many(reader->served, &key, 1, &entry, reterr));
     if (!entry.value) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
     }
@@ -173,6 +177,7 @@ static __attribute__((noinline)) enum pyr_err get_slow(struct pyr_kv_reader *rea
                                                        struct pyr_kv_entry *ret_entry,
                                                        struct pyr_error *reterr)
 {
+    TRY(check_key((struct pyr_kv_key){key, key_bytes}, reterr));
     if (reader->served) {
         return get_served(reader, (struct pyr_kv_key){key, key_bytes}, ret_entry, reterr);
     }
@@ -234,6 +239,9 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
                         struct pyr_kv_entry *ret_entry,
                         struct pyr_error *reterr)
 {
+    if (!key) {
+        return get_slow(reader, key, key_bytes, ret_entry, reterr);
+    }
     if (key_bytes >= 8 && key_bytes <= 16) {
         return get_up_to_16(reader, key, key_bytes, ret_entry, reterr);
     }
@@ -277,6 +285,9 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
                              struct pyr_kv_entry *ret_entries,
                              struct pyr_error *reterr)
 {
+    for (size_t index = 0; index < count; index++) {
+        TRY(check_key(keys[index], reterr));
+    }
     if (reader->served) {
         return served_get_many(reader->served, keys, count, ret_entries, reterr);
     }

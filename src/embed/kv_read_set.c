@@ -114,6 +114,7 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     unlimited.limit = 0; /* The transaction's own deletes may hide some of the table's entries. */
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;
+    kv_txn_check_repeat(txn, false);
     if (unlimited.index) {
         err_fill(kv_txn_reterr(txn), PYR_ERR_UNSUPPORTED,
                  "a transaction cannot scan a secondary index");
@@ -124,7 +125,6 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
                  served->partition_count - 1);
     } else if (span && kv_txn_may_read(txn, partition)) {
         struct pyr_error error;
-        txn->is_waiting = false;
         if (pyr_kv_scan(txn->reader, &unlimited, &error) != PYR_OK) {
             txn->failed = error;
         }
@@ -135,6 +135,9 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 static bool read_ahead(struct pyr_kv_txn *txn)
 {
     struct pyr_kv_entry *entry = &txn->lookahead;
+    if (txn->is_waiting) {
+        kv_txn_check_repeat(txn, !served_is_looking_up(txn->reader->served, nullptr));
+    }
     bool is_found = pyr_kv_next(txn->reader, entry);
     txn->is_waiting = kv_is_waiting(txn->kv, txn->reader->scan_error.code);
     if (txn->is_waiting) {

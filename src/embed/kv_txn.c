@@ -29,6 +29,15 @@ bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition)
     return txn->failed.code == PYR_OK;
 }
 
+void kv_txn_check_repeat(struct pyr_kv_txn *txn, bool is_repeated)
+{
+    if (txn->is_waiting && !is_repeated) {
+        err_fill(kv_txn_reterr(txn), PYR_ERR_INVALID,
+                 "a read of the transaction was still in progress; repeat each read until "
+                 "pyr_kv_txn_error no longer returns PYR_ERR_TIMEOUT");
+    }
+}
+
 /* Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
  * false. */
 static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
@@ -181,10 +190,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
                             struct pyr_error *reterr)
 {
     TRY(kv_check_fork(txn->kv, reterr));
-    if (txn->is_waiting) {
-        err_fill(kv_txn_reterr(txn), PYR_ERR_INVALID,
-                 "cannot commit: a read of the transaction is still in progress");
-    }
+    kv_txn_check_repeat(txn, false);
     struct kv_read_set reads = {0};
     call.reads = &reads;
     call.count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0;
@@ -256,6 +262,10 @@ static bool look_up(struct pyr_kv_txn *txn,
                     int64_t *ret_ttl_ms)
 {
     struct pyr_error error;
+    const struct pyr_kv_key wanted = {key.data, key.count};
+    if (txn->is_waiting) {
+        kv_txn_check_repeat(txn, served_is_looking_up(txn->reader->served, &wanted));
+    }
     if (!kv_txn_may_read(txn, (int32_t)pyr_kv_partition(txn->kv, key.data, key.count))) {
         return false;
     }

@@ -90,3 +90,7 @@ bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition);
 
 /** Return the buffered write that the map entry @view points to. */
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);
+
+/** Fail @txn if a read of it is in progress, unless the present call @is_repeated, and so continues
+ * that read. The application may have taken the unfinished read for a missing key. */
+void kv_txn_check_repeat(struct pyr_kv_txn *txn, bool is_repeated);

@@ -136,6 +136,7 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     enum pyr_err err;
     if (kv->served) {
         err = served_watch_open(kv->served, watch->positions, &watch->served, reterr);
+        err = served_recode_deleted(err, reterr);
     } else {
         err = open_embedded(watch, versions[0], reterr);
     }
@@ -358,7 +359,9 @@ static enum pyr_err read_change(struct pyr_kv_watch *watch,
                                 struct pyr_error *reterr)
 {
     if (watch->served) {
-        return served_watch_next(watch->served, timeout_ms, ret_change, &watch->partition, reterr);
+        enum pyr_err err =
+            served_watch_next(watch->served, timeout_ms, ret_change, &watch->partition, reterr);
+        return served_recode_deleted(err, reterr);
     }
     TRY(read_record(watch, timeout_ms, ret_change, reterr));
     watch->positions[0] = ret_change->offset + 1;

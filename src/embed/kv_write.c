@@ -267,6 +267,12 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     if (!call->reads && (!call->writes || call->count == 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
     }
+    for (size_t index = 0; index < call->count; index++) {
+        if (call->writes[index].condition == PYR_KV_ALWAYS && call->writes[index].version > 0) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "a change has a version, but no condition; set PYR_KV_IF_VERSION");
+        }
+    }
     if (kv->served) {
         return served_write(kv->served, call, ret_receipt, reterr);
     }

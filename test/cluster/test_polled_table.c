@@ -176,6 +176,60 @@ static void check_transactions(struct pyr_kv *kv)
     CHECK_INT(commit(kv, begin_count(kv, nullptr, 2)), PYR_OK);
 }
 
+static void check_abandoned_reads(struct pyr_kv *kv, struct pyr_kv_reader *reader)
+{
+    struct results results = {0};
+    struct pyr_kv_txn *txn = nullptr;
+
+    /* The first get is never repeated, so the second one is new, and must see the write. */
+    enum pyr_err err = pyr_kv_get(reader, "late", 4, nullptr, nullptr);
+    if (err == PYR_ERR_TIMEOUT) {
+        turn(kv);
+    }
+    put(kv, "late", &results);
+    await_results(kv, &results, 1);
+    EXPECT(kv, pyr_kv_get(reader, "late", 4, nullptr, nullptr), PYR_OK);
+
+    /* A transaction must not take an unfinished read for a missing key. */
+    do {
+        pyr_kv_txn_abort(txn);
+        CHECK_INT(pyr_kv_txn_begin(kv, &txn, nullptr), PYR_OK);
+    } while (pyr_kv_txn_get(txn, "{t}1", 4, nullptr));
+    CHECK(!pyr_kv_txn_get(txn, "{t}0", 4, nullptr));
+    CHECK_INT(pyr_kv_txn_error(txn, nullptr), PYR_ERR_INVALID);
+    pyr_kv_txn_abort(txn);
+}
+
+static void on_written_misuse(void *ctx, const struct pyr_receipt *, const struct pyr_error *)
+{
+    struct pyr_kv **kv = ctx;
+
+    CHECK_INT(pyr_kv_poll(*kv, 0, nullptr), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_close(*kv, nullptr), PYR_ERR_INVALID);
+    *kv = nullptr;
+}
+
+/* A commit frees its transaction, so it must start even when other writes are refused. */
+static void check_commit_among_many_writes(struct pyr_kv *kv)
+{
+    const struct pyr_kv_change change = {.key = "many", .key_bytes = 4};
+    struct results results = {0};
+    struct pyr_kv *pending = kv;
+    struct pyr_kv_txn *txn = nullptr;
+    int count = 0;
+
+    while (pyr_kv_write_start(kv, &change, 1, on_written, &results, nullptr) == PYR_OK) {
+        count++;
+    }
+    CHECK_INT(pyr_kv_txn_begin(kv, &txn, nullptr), PYR_OK);
+    pyr_kv_txn_delete(txn, "many", 4);
+    CHECK_INT(pyr_kv_txn_commit_start(txn, on_written_misuse, &pending, nullptr), PYR_OK);
+    while (pending) {
+        turn(kv);
+    }
+    await_results(kv, &results, count);
+}
+
 static enum pyr_err watch_turn(struct pyr_kv_watch *watch, struct pyr_record *ret_change)
 {
     struct pollfd descriptor = {.events = POLLIN};
@@ -240,11 +294,14 @@ TEST(table_api, polled_table_needs_only_its_descriptor)
     check_lookups(kv, reader);
     check_scan(kv, reader);
     check_transactions(kv);
+    check_abandoned_reads(kv, reader);
     check_watch(kv);
+    CHECK_INT(pyr_kv_get(reader, nullptr, 9, nullptr, nullptr), PYR_ERR_INVALID);
 
     CHECK_INT(pyr_client_close(client, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "cannot close the client: first close its table 'users'");
     pyr_kv_reader_close(reader);
+    check_commit_among_many_writes(kv);
     put(kv, "last", &results);
     CHECK_INT(pyr_kv_close(kv, nullptr), PYR_OK);
     CHECK_INT(results.count, 1);

@@ -926,7 +926,8 @@ static void check_deleted_table(struct fixture *fixture, const char *dir)
         count++;
     }
     CHECK(count < ROWS);
-    CHECK_INT(pyr_kv_scan_error(fixture->reader, nullptr), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_kv_scan_error(fixture->reader, nullptr), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_kv_delete(fixture->kv, "row/0000", 8, nullptr), PYR_ERR_CLOSED);
 }
 
 static void failed(void *)

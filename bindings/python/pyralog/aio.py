@@ -19,7 +19,7 @@ from ._native import ffi, lib
 from ._options import Option
 from ._records import END, FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, records_to_c
 from ._table import Entry
-from .errors import BusyError, CanceledError, ClosedError, ConditionError, Error, InvalidError, TimedOutError
+from .errors import CanceledError, ClosedError, ConditionError, Error, InvalidError, TimedOutError
 
 __all__ = ["Consumer", "Producer", "Table", "Transaction", "Watch"]
 
@@ -376,10 +376,6 @@ class Table(_AsyncResource):
                 result = await body(transaction)
                 await transaction._commit()
                 return result
-            except BusyError:
-                if not transaction._is_refused:
-                    raise
-                await self._poller.next_poll()
             except ConditionError as error:
                 attempts -= 1
                 if attempts <= 0 or error is not transaction._transaction._conflict:
@@ -414,7 +410,6 @@ class Transaction:
     def __init__(self, table: Table, transaction: _table.Transaction) -> None:
         self._table, self._transaction = table, transaction
         self.put, self.publish = transaction.put, transaction.publish
-        self._is_refused = False  # Too many writes were in progress to start the commit.
 
     async def entry(self, key: Data) -> Entry | None:
         """Return the value and version of `key`, or None."""
@@ -435,11 +430,7 @@ class Transaction:
 
     async def _commit(self) -> None:
         async def start(callback: Any, context: Any) -> None:
-            try:
-                self._transaction._handle.consume(lib.pyr_kv_txn_commit_start, callback, context)
-            except BusyError:
-                self._is_refused = True
-                raise
+            self._transaction._handle.consume(lib.pyr_kv_txn_commit_start, callback, context)
 
         try:
             await self._table._poller.deliver(start)

@@ -353,6 +353,9 @@ static enum pyr_err take_topic_options(struct client_topic_change *change,
         return PYR_OK;
     }
     TRY(RESERVED_CHECK(options, reterr));
+    if (!options->configs && options->config_count > 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "configs is NULL, but config_count is not 0");
+    }
     change->partition_count = options->partitions;
     change->replication_factor = options->replicas;
     if (options->is_table) {

@@ -68,6 +68,8 @@ struct lookup {
     size_t count;
     size_t pending;
     size_t bytes;
+    uint64_t writes_started; /* The table's count when the application last asked for the lookup. */
+    bool was_restarted;
 };
 
 /* One pass of a read over the partitions, which asks several of them at a time. */
@@ -265,7 +267,9 @@ static enum pyr_err requests_accept(struct served_reader *reader,
         if (err != PYR_OK) {
             /* An earlier response has already made the read fail, so only release this one. */
         } else if (call->error.code != PYR_OK) {
+            bool may_lack_index = !reader->lookup && reader->range.index;
             err = served_read_result(reader->table, call, reterr);
+            err = may_lack_index ? err : served_recode_deleted(err, reterr);
         } else if (call->response.kind != reader->requests[index].message.kind + 1) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
@@ -512,6 +516,20 @@ static bool lookup_matches(const struct lookup *lookup, const struct pyr_kv_key 
     return true;
 }
 
+bool served_is_looking_up(const struct served_reader *reader, const struct pyr_kv_key *key)
+{
+    return key ? lookup_matches(reader->lookup, key, 1) : reader->lookup != nullptr;
+}
+
+/* Return whether a write has started and finished since the application last asked for the lookup
+ * of @reader. The application may then have given that lookup up, and a new one must see the write
+ * (CLI-5). A lookup restarts only once, so that a stream of writes cannot starve it. */
+static bool lookup_is_outdated(const struct served_reader *reader)
+{
+    return reader->table->newest_write_done > reader->lookup->writes_started &&
+           !reader->lookup->was_restarted;
+}
+
 enum pyr_err served_get_many(struct served_reader *reader,
                              const struct pyr_kv_key *keys,
                              size_t count,
@@ -522,11 +540,14 @@ enum pyr_err served_get_many(struct served_reader *reader,
     if (count == 0) {
         return PYR_OK;
     }
-    if (!lookup_matches(reader->lookup, keys, count)) {
+    bool is_repeated = lookup_matches(reader->lookup, keys, count);
+    if (!is_repeated || lookup_is_outdated(reader)) {
         read_end(reader);
         TRY(lookup_begin(reader, keys, count, reterr));
+        reader->lookup->was_restarted = is_repeated;
     }
     struct lookup *lookup = reader->lookup;
+    lookup->writes_started = reader->table->writes_started;
     enum pyr_err err = PYR_OK;
     while (lookup->pending > 0 && err == PYR_OK) {
         err = read_partitions(reader, &steps, lookup, reterr);

@@ -245,6 +245,17 @@ enum pyr_err served_check_blocking(const struct served_table *table,
     return PYR_OK;
 }
 
+enum pyr_err served_check_no_callback(const struct served_table *table,
+                                      const char *action,
+                                      struct pyr_error *reterr)
+{
+    if (table->is_delivering) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot %s table '%s' from a write's callback",
+                       action, table->name);
+    }
+    return PYR_OK;
+}
+
 /* Return PYR_ERR_CANCELED if the client was canceled, and @table has reported all its writes. */
 static enum pyr_err check_not_finished(const struct served_table *table, struct pyr_error *reterr)
 {
@@ -254,6 +265,7 @@ static enum pyr_err check_not_finished(const struct served_table *table, struct 
 enum pyr_err served_poll(struct served_table *table, int64_t timeout_ms, struct pyr_error *reterr)
 {
     struct pollfd descriptor = {.fd = table->notifier.fd, .events = POLLIN};
+    TRY(served_check_no_callback(table, "poll", reterr));
 
     if (timeout_ms != 0 && check_not_finished(table, nullptr) == PYR_OK) {
         (void)poll(&descriptor, 1, timeout_ms < 0 ? -1 : (int)MIN(timeout_ms, INT32_MAX));
@@ -303,7 +315,7 @@ enum pyr_err served_call_init(const struct served_table *table,
     TRY(api_check_fork(table->client, reterr));
     struct log_id log = client_partition_log(table->client->client, target->route);
     if (!log_id_equal(&log, &target->log)) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
+        return err_set(reterr, PYR_ERR_CLOSED,
                        "table '%s' was deleted and created again; connect to the new table",
                        client_topic_name(table->topic));
     }

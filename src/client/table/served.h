@@ -76,6 +76,9 @@ struct served_table {
     struct notifier notifier;
     struct list writes; /* The writes in progress, oldest first. */
     uint32_t write_count;
+    uint64_t writes_started;
+    uint64_t newest_write_done; /* The highest number of a finished write. They count from 1. */
+    bool is_delivering;         /* The callback of a write is running. */
     bool is_closing;
 };
 
@@ -101,6 +104,18 @@ enum pyr_err served_check_blocking(const struct served_table *table,
                                    const char *action,
                                    struct pyr_error *reterr);
 
+/** Return PYR_ERR_INVALID if a callback of @table is running, in which @action is forbidden. */
+enum pyr_err served_check_no_callback(const struct served_table *table,
+                                      const char *action,
+                                      struct pyr_error *reterr);
+
+/** Return @err, the result of a request to a connected table, but PYR_ERR_CLOSED if the table was
+ * deleted. For the application, PYR_ERR_NOT_FOUND means a missing key. */
+static inline enum pyr_err served_recode_deleted(enum pyr_err err, struct pyr_error *reterr)
+{
+    return err == PYR_ERR_NOT_FOUND ? err_recode(reterr, PYR_ERR_CLOSED) : err;
+}
+
 /** Implement pyr_kv_poll for the polled @table. */
 enum pyr_err served_poll(struct served_table *table, int64_t timeout_ms, struct pyr_error *reterr);
 
@@ -111,7 +126,7 @@ uint32_t served_partition(const struct served_table *table, struct bytes key);
 int32_t served_range_partition(const struct served_table *table, const struct pyr_kv_range *range);
 
 /** Initialize @ret_call for an idempotent request to the leader of @partition. Fails in a forked
- * child, and with PYR_ERR_NOT_FOUND if the table was deleted and a new topic has its name. */
+ * child, and with PYR_ERR_CLOSED if the table was deleted and a new topic has its name. */
 enum pyr_err served_call_init(const struct served_table *table,
                               uint32_t partition,
                               struct client_call *ret_call,
@@ -215,6 +230,9 @@ enum pyr_err served_get_many(struct served_reader *reader,
                              size_t count,
                              struct pyr_kv_entry *ret_entries,
                              struct pyr_error *reterr);
+
+/** Return whether a lookup of @reader is in progress, and unless @key is NULL, is one of @key. */
+bool served_is_looking_up(const struct served_reader *reader, const struct pyr_kv_key *key);
 
 /** Return the TTL of the key that the last call of served_get_many has found, as pyr_kv_get_ttl
  * does. That call must have had one key. */

@@ -150,6 +150,7 @@ struct table_write {
     /* For a polled table. */
     pyr_delivered *delivered;
     void *ctx;
+    uint64_t number;
     void *copies; /* The keys and values that `message` points to. */
     struct list_node node;
 
@@ -202,6 +203,7 @@ static bool write_on_result(struct table_write *write)
     bool is_final = has_result && result->sequence_next >= 0;
     enum pyr_err err = client_result(&write->call.error, &write->error);
 
+    err = served_recode_deleted(err, &write->error);
     write->error.code = err;
     if (is_final) {
         write->session.sequence = result->sequence_next;
@@ -274,7 +276,10 @@ void served_writes_advance(struct served_table *table)
         if (write_advance(write)) {
             list_remove(&write->node);
             table->write_count--;
+            table->newest_write_done = MAX(table->newest_write_done, write->number);
+            table->is_delivering = true;
             write->delivered(write->ctx, &write->receipt, &write->error);
+            table->is_delivering = false;
             write_free(write);
         }
     }
@@ -377,7 +382,8 @@ static enum pyr_err check_write(struct served_table *table,
     if (table->is_closing) {
         return err_set(reterr, PYR_ERR_CANCELED, "the table is being closed");
     }
-    if (table->write_count == CLIENT_TABLE_WRITES_MAX) {
+    /* A commit could not be repeated, because it frees its transaction. */
+    if (table->write_count >= CLIENT_TABLE_WRITES_MAX && !call->reads) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "table '%s' has %" PRIu32 " writes in progress; retry after pyr_kv_poll",
                        table->name, table->write_count);
@@ -404,6 +410,7 @@ enum pyr_err served_write(struct served_table *table,
     if (err == PYR_OK && call->delivered) {
         write->delivered = call->delivered;
         write->ctx = call->ctx;
+        write->number = ++table->writes_started;
         list_push_back(&table->writes, &write->node);
         table->write_count++;
         return PYR_OK;
