@@ -61,7 +61,7 @@ def test_errors_have_the_code_and_message_of_the_library(store):
     "options, error, text",
     [
         ({"sink": "os"}, TypeError, "unknown option 'sink'"),
-        ({"sync": "never"}, ValueError, "allowed: always, batch, default, os"),
+        ({"sync": "never"}, ValueError, "allowed: always, batch, os"),
         ({"memory_bytes_max": "1GiB"}, TypeError, "uint64_t"),
         ({"memory_bytes_max": -1}, OverflowError, None),
         ({"index_count": 1}, TypeError, "unknown option"),
