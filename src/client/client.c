@@ -346,19 +346,13 @@ void client_close(struct client *client)
 
 static void sync_call_done(struct client_call *call)
 {
-    int error = sem_post(call->ctx);
-    ASSERT(error == 0);
-}
-
-void client_sem_wait(sem_t *done)
-{
-    while (sem_wait(done) != 0) {
-        ASSERT(errno == EINTR);
-    }
+    client_waiter_post(call->ctx);
 }
 
 /* Make @call post @done when it completes. */
-static void sync_call_prepare(struct client *client, struct client_call *call, sem_t *done)
+static void sync_call_prepare(struct client *client,
+                              struct client_call *call,
+                              struct client_waiter *done)
 {
     if (!call->deadline_ns) {
         call->deadline_ns = client_deadline_ns(client, 0);
@@ -373,23 +367,22 @@ enum pyr_err client_call_sync(struct client *client,
                               struct transport_buffer *frame,
                               struct pyr_error *reterr)
 {
-    sem_t done;
-    (void)sem_init(&done, 0, 0);
+    struct client_waiter done;
+    client_waiter_init(&done, client);
 
     sync_call_prepare(client, call, &done);
     enum pyr_err err = client_call_start(client, call, message, frame, reterr);
     if (err == PYR_OK) {
-        client_sem_wait(&done);
+        (void)client_waiter_wait(&done, IO_TIME_NEVER);
         err = client_result(&call->error, reterr);
     }
-    (void)sem_destroy(&done);
     return err;
 }
 
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count)
 {
-    sem_t done;
-    (void)sem_init(&done, 0, 0);
+    struct client_waiter done;
+    client_waiter_init(&done, client);
 
     for (uint32_t index = 0; index < count; index++) {
         struct client_call *call = &requests[index].call;
@@ -400,9 +393,8 @@ void client_call_sync_all(struct client *client, struct client_request *requests
         }
     }
     for (uint32_t index = 0; index < count; index++) {
-        client_sem_wait(&done);
+        (void)client_waiter_wait(&done, IO_TIME_NEVER);
     }
-    (void)sem_destroy(&done);
 }
 
 struct transport_buffer *client_frame_acquire(struct client *client,

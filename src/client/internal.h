@@ -20,6 +20,7 @@
 #include "base/time_units.h"
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
+#include "client/waiter.h"
 #include "io/io.h"
 #include "security/credential.h"
 
@@ -118,7 +119,8 @@ struct client {
     _Atomic uint64_t limit_ns; /* See client_set_limit; 0: none. */
     char name[WIRE_NAME_BYTES_MAX + 1];
 
-    _Atomic uint32_t cork_count; /* Threads that are between client_cork and client_uncork. */
+    _Atomic uint32_t cork_count;   /* Threads that are between client_cork and client_uncork. */
+    _Atomic uint32_t waking_count; /* See waiter.h. */
 
     pthread_mutex_t lock;
     pthread_cond_t wakeup;   /* Wakes the client's background (housekeeper) thread. */
@@ -219,9 +221,6 @@ static inline enum pyr_err client_result(const struct pyr_error *result, struct 
     }
     return result->code;
 }
-
-/** Wait until a completion callback posts @done. */
-void client_sem_wait(sem_t *done);
 
 /** Like client_timer_start, but the caller holds the lock. */
 void timer_schedule(struct client *client, struct client_timer *timer, uint64_t due_ns);

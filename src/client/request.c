@@ -521,9 +521,9 @@ static void call_send_unlocked(struct client *client,
                                bool is_one_way)
 {
     enum pyr_err err = transport_queue_on(client->transport, connection, TRANSPORT_BULK, frame);
-    /* Check after queuing, or the last client_uncork could miss the frame. A one-way call completes
-     * now, so it cannot be held back. */
-    if (client->cork_count == 0 || is_one_way) {
+    /* Check after queuing, or the last client_uncork or waking thread could miss the frame. A
+     * one-way call completes now, so it cannot be held back. */
+    if ((client->cork_count == 0 && client->waking_count == 0) || is_one_way) {
         transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
     }
     transport_buffer_release(frame);

@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs a load test against a topic in a cluster. Each writer has its own idempotent producer per
- * partition. Writers share connections only if there are more than CONNECTIONS_PER_NODE_MAX
- * writers. An append without a response is retried with the same sequence number, so the test's
- * check for lost or duplicate records still passes if nodes fail during the run.
+ * partition. Threads share connections, as those of an application do. An append without a response
+ * is retried with the same sequence number, so the test's check for lost or duplicate records still
+ * passes if nodes fail during the run.
  */
-#include <errno.h>
 #include <inttypes.h>
-#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
+#include <unistd.h>
 
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
+#include "client/waiter.h"
 #include "io/io.h"
 #include "load/target.h"
 #include "record/compress.h"
@@ -32,7 +31,7 @@ enum {
 /* An append in flight. */
 struct lane_append {
     struct client_append append;
-    sem_t ended;
+    struct client_waiter ended;
 };
 
 /* The state of one writer. */
@@ -76,8 +75,7 @@ static struct cluster_target *cluster_of(struct load_target *target)
 static void lane_append_done(struct client_append *append)
 {
     struct lane_append *ended = append->ctx;
-    int error = sem_post(&ended->ended);
-    ASSERT(error == 0);
+    client_waiter_post(&ended->ended);
 }
 
 static enum pyr_err batch_make(struct cluster_target *cluster,
@@ -102,16 +100,13 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
 /* Wait up to @timeout_ns (negative: forever) for @append. Return whether it completed. */
 static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
 {
-    struct timespec until;
-    int error = clock_gettime(CLOCK_REALTIME, &until);
-    ASSERT(error == 0);
-    int64_t until_ns = until.tv_nsec + MAX(timeout_ns, 0);
-    until.tv_sec += until_ns / NS_PER_S;
-    until.tv_nsec = until_ns % NS_PER_S;
-    do {
-        error = timeout_ns < 0 ? sem_wait(&append->ended) : sem_timedwait(&append->ended, &until);
-    } while (error != 0 && errno == EINTR);
-    return error == 0;
+    struct io *io = client_io(append->ended.client);
+    uint64_t deadline_ns = timeout_ns < 0 ? IO_TIME_NEVER : 0;
+
+    if (timeout_ns > 0) {
+        deadline_ns = io_now_mono_ns(io) + (uint64_t)timeout_ns;
+    }
+    return client_waiter_wait(&append->ended, deadline_ns);
 }
 
 /* Convert the client error @why into the error that the user sees. */
@@ -374,9 +369,6 @@ static void lane_close(struct cluster_target *cluster, struct lane *lane)
     for (int64_t index = 0; lane->producers && index < partitions; index++) {
         client_producer_close(lane->producers[index]);
     }
-    for (uint32_t index = 0; lane->appends && index < cluster->appends_max; index++) {
-        (void)sem_destroy(&lane->appends[index].ended);
-    }
     free(lane->producers);
     free(lane->appends);
 }
@@ -410,7 +402,7 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
         lane->compresses = options->compression != PYR_COMPRESSION_NONE;
         lane->adaptive.is_auto = options->compression == PYR_COMPRESSION_AUTO;
         for (uint32_t append = 0; has_memory && append < cluster->appends_max; append++) {
-            (void)sem_init(&lane->appends[append].ended, 0, 0);
+            client_waiter_init(&lane->appends[append].ended, cluster->api->client);
         }
     }
     return has_memory ? PYR_OK
@@ -418,13 +410,22 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
                                 cluster->lane_count);
 }
 
+/* Return how many connections to open to each node. Threads that share one also share system calls,
+ * so more help only as far as there are cores, or partitions that other shards can serve. */
+static uint32_t connection_count(const struct load_options *options)
+{
+    int64_t threads = load_writer_count(options) + load_reader_count(options);
+    int64_t useful = MAX(sysconf(_SC_NPROCESSORS_ONLN) / 2, options->partitions);
+
+    return (uint32_t)MIN(MIN(threads, MAX(useful, 1)), CONNECTIONS_PER_NODE_MAX);
+}
+
 /* Connect to the cluster, create the topic if needed, and prepare the writers. */
 static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     struct load_options *options = cluster->options;
-    uint32_t threads = load_writer_count(options) + load_reader_count(options);
     cluster->timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
-    TRY(load_connect(options, MIN(threads, CONNECTIONS_PER_NODE_MAX), &cluster->api, reterr));
+    TRY(load_connect(options, connection_count(options), &cluster->api, reterr));
     TRY(load_topic_prepare(cluster->api, options, &cluster->target.description, reterr));
     TRY(client_topic_open(cluster->api->client, options->topic, 0, &cluster->topic, reterr));
     return lanes_make(cluster, reterr);

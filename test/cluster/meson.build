@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Tests that run clusters of real nodes.
-test('client_api', executable('test_client_api', 'api_fixture.c', 'test_client_api.c', 'test_consumer_groups.c',
+test('client_api', executable('test_client_api', 'api_fixture.c', 'test_client_api.c', 'test_client_waiter.c', 'test_consumer_groups.c',
   dependencies: [server_dep, client_dep, case_dep]), env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
 test('table_api', executable('test_table_api', 'test_polled_table.c', 'test_table_api.c',
   dependencies: [server_dep, embed_dep, case_dep]),

@@ -41,9 +41,9 @@ struct client_reader {
     struct client_call fetch;
     bool is_fetching;     /* `fetch` was started and its result not yet consumed. */
     bool is_obsolete;     /* The reader has moved just as `fetch` completed. */
-    pthread_mutex_t lock; /* Guards has_ended and is_closed. */
-    pthread_cond_t ended;
-    bool has_ended; /* `fetch` has completed. */
+    pthread_mutex_t lock; /* Held by the callback of `fetch`. Guards is_closed. */
+    struct client_waiter ended;
+    _Atomic bool has_ended; /* `fetch` has completed. */
     bool is_closed; /* The reader was closed just as `fetch` completed; its callback frees it. */
 
     struct transport_buffer *frame; /* The current response. */
@@ -62,7 +62,6 @@ static void reader_free(struct client_reader *reader)
 {
     client_call_release(reader->client, &reader->fetch);
     (void)pthread_mutex_destroy(&reader->lock);
-    (void)pthread_cond_destroy(&reader->ended);
     io_free(reader->client->io, reader);
 }
 
@@ -78,11 +77,15 @@ static void fetch_done(struct client_call *call)
         return;
     }
     reader->has_ended = true;
-    (void)pthread_cond_signal(&reader->ended);
-    /* Call back under the lock, so that the reader cannot be closed meanwhile. */
-    if (reader->options.on_response) {
-        reader->options.on_response(reader->options.on_response_ctx);
+    if (!reader->options.on_response) {
+        /* Unlock first, or the woken thread could have to sleep again for the lock. */
+        (void)pthread_mutex_unlock(&reader->lock);
+        client_waiter_post(&reader->ended);
+        return;
     }
+    client_waiter_post(&reader->ended);
+    /* Call back under the lock, so that the reader cannot be closed meanwhile. */
+    reader->options.on_response(reader->options.on_response_ctx);
     (void)pthread_mutex_unlock(&reader->lock);
 }
 
@@ -152,17 +155,14 @@ static uint64_t deadline_of(const struct client_reader *reader, uint32_t timeout
 /* Wait for the in-flight fetch. Return false if @deadline_ns passes first. */
 static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
 {
-    bool has_time = true;
     ASSERT(reader->is_fetching);
 
-    (void)pthread_mutex_lock(&reader->lock);
-    while (!reader->has_ended && has_time) {
-        has_time = client_cond_wait(&reader->ended, &reader->lock, deadline_ns);
+    if (!client_waiter_wait(&reader->ended, deadline_ns)) {
+        return false;
     }
-    reader->is_fetching = !reader->has_ended;
+    reader->is_fetching = false;
     reader->has_ended = false;
-    (void)pthread_mutex_unlock(&reader->lock);
-    return !reader->is_fetching;
+    return true;
 }
 
 /* Wait for an obsolete fetch, if there is one, and drop its result. Return false if @deadline_ns
@@ -717,7 +717,7 @@ enum pyr_err client_reader_open(struct client *client,
         reader->log = client_partition_log(client, options->partition);
         epoch_history_record(&reader->history, options->epoch, options->offset - 1);
     }
-    client_cond_init(&reader->ended);
+    client_waiter_init(&reader->ended, client);
     (void)pthread_mutex_init(&reader->lock, nullptr);
     *ret_reader = reader;
     return PYR_OK;
@@ -733,7 +733,11 @@ void client_reader_close(struct client_reader *reader)
     bool awaits_callback = reader->is_fetching && !reader->has_ended;
     reader->is_closed = true;
     (void)pthread_mutex_unlock(&reader->lock);
-    if (!awaits_callback) {
-        reader_free(reader);
+    if (awaits_callback) {
+        return;
     }
+    if (reader->is_fetching) {
+        (void)fetch_wait(reader, IO_TIME_NEVER); /* The callback may not have posted yet. */
+    }
+    reader_free(reader);
 }

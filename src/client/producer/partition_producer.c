@@ -361,8 +361,7 @@ enum pyr_err client_produce_start(struct client_producer *producer,
 
 static void produce_done(struct client_append *append)
 {
-    int error = sem_post(append->ctx);
-    ASSERT(error == 0);
+    client_waiter_post(append->ctx);
 }
 
 enum pyr_err client_produce(struct client_producer *producer,
@@ -370,18 +369,17 @@ enum pyr_err client_produce(struct client_producer *producer,
                             struct pyr_receipt *ret_receipt,
                             struct pyr_error *reterr)
 {
-    sem_t wake;
-    (void)sem_init(&wake, 0, 0);
+    struct client_waiter wake;
+    client_waiter_init(&wake, producer->client);
     struct client_append append = {.done = produce_done, .ctx = &wake};
 
     enum pyr_err err = client_produce_start(producer, batch, &append, reterr);
     if (err == PYR_OK) {
-        client_sem_wait(&wake);
+        (void)client_waiter_wait(&wake, IO_TIME_NEVER);
         err = client_result(&append.error, reterr);
         if (err == PYR_OK && ret_receipt) {
             *ret_receipt = append.receipt;
         }
     }
-    (void)sem_destroy(&wake);
     return err;
 }

@@ -360,7 +360,7 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
 
 /* Receives the result of a blocking append, and wakes the thread that waits for it. */
 struct waiter {
-    sem_t wake;
+    struct client_waiter wake;
     struct pyr_receipt receipt;
     struct pyr_error error;
 };
@@ -370,8 +370,7 @@ static void waiter_wake(void *ctx, const struct pyr_receipt *receipt, const stru
     struct waiter *waiter = ctx;
     waiter->receipt = *receipt;
     waiter->error = *error;
-    int failure = sem_post(&waiter->wake);
-    ASSERT(failure == 0);
+    client_waiter_post(&waiter->wake);
 }
 
 static enum pyr_err append_and_wait(struct pyr_producer *producer,
@@ -382,18 +381,17 @@ static enum pyr_err append_and_wait(struct pyr_producer *producer,
     struct waiter waiter = {.error.code = PYR_OK};
     given->is_blocking = true;
     TRY(append_begin(producer, given, reterr));
-    (void)sem_init(&waiter.wake, 0, 0);
+    client_waiter_init(&waiter.wake, producer->client->client);
 
     given->listener = (struct listener){.delivered = waiter_wake, .ctx = &waiter};
     enum pyr_err err = append_enqueue(producer, given, reterr);
     if (err == PYR_OK) {
-        client_sem_wait(&waiter.wake);
+        (void)client_waiter_wait(&waiter.wake, IO_TIME_NEVER);
         err = client_result(&waiter.error, reterr);
         if (err == PYR_OK && ret_receipt) {
             *ret_receipt = waiter.receipt;
         }
     }
-    (void)sem_destroy(&waiter.wake);
     return err;
 }
 

@@ -25,12 +25,12 @@ static void calls_on_done(struct client_call *call)
     struct served_table *table = calls->table;
 
     if (!table->is_polled) {
-        (void)sem_post(&calls->done);
+        client_waiter_post(&calls->done);
         return;
     }
     /* The post lets the application free @calls, but served_close waits for the lock. */
     (void)pthread_mutex_lock(&table->lock);
-    (void)sem_post(&calls->done);
+    client_waiter_post(&calls->done);
     notifier_raise(&table->notifier);
     (void)pthread_mutex_unlock(&table->lock);
 }
@@ -38,7 +38,7 @@ static void calls_on_done(struct client_call *call)
 void served_calls_init(struct served_calls *calls, struct served_table *table)
 {
     *calls = (struct served_calls){.table = table};
-    (void)sem_init(&calls->done, 0, 0);
+    client_waiter_init(&calls->done, table->client->client);
 }
 
 void served_calls_start(struct served_calls *calls,
@@ -58,9 +58,7 @@ void served_calls_start(struct served_calls *calls,
 void served_calls_drain(struct served_calls *calls)
 {
     for (; calls->count > 0; calls->count--) {
-        if (sem_trywait(&calls->done) != 0) {
-            client_sem_wait(&calls->done);
-        }
+        (void)client_waiter_wait(&calls->done, IO_TIME_NEVER);
     }
 }
 
@@ -69,7 +67,7 @@ bool served_calls_wait(struct served_calls *calls)
     if (!calls->table->is_polled) {
         served_calls_drain(calls);
     }
-    while (calls->count > 0 && sem_trywait(&calls->done) == 0) {
+    while (calls->count > 0 && client_waiter_wait(&calls->done, 0)) {
         calls->count--;
     }
     return calls->count == 0;

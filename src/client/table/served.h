@@ -24,10 +24,10 @@
  */
 #pragma once
 
-#include <semaphore.h>
 #include <stdatomic.h>
 
 #include "client/api.h"
+#include "client/waiter.h"
 #include "io/notifier.h"
 #include "record/table_indexes.h"
 
@@ -46,8 +46,8 @@ struct served_partition {
 /* The calls that one operation on a table has started together. */
 struct served_calls {
     struct served_table *table;
-    sem_t done;     /* Posted by each call that completes. */
-    uint32_t count; /* The calls whose post has not been received. */
+    struct client_waiter done; /* Posted by each call that completes. */
+    uint32_t count;            /* The calls whose post has not been received. */
 };
 
 /* A client's handle for a key-value table that the cluster serves. Unless it is polled, any number
