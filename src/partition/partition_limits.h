@@ -131,7 +131,10 @@ static_assert(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 #define HURRIED_STEP_BYTES ((uint64_t)(8 * MIB))
 
 /* Concurrent background jobs per shard. */
-#define SHARD_JOBS_MAX 8
+#define SHARD_JOBS_MAX 12
+
+/* How many of those slots a checkpoint may take for its syncs ahead of the flushes. */
+#define CHECKPOINT_CLAIMED_JOBS_MAX 7U
 
 /* A checkpoint costs two fsyncs for each log that has changed, so checkpoints that only retention
  * or compaction needs are spaced out. The interval in seconds is the number of changed logs divided

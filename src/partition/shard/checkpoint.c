@@ -30,11 +30,19 @@ static uint64_t unflushable_bytes(const struct shard *shard)
     return shard->cache.bytes_unwritten - shard->flush.bytes;
 }
 
-/* Return whether a checkpoint would store more than one WAL write's worth of uncommitted batches.
- * The disk would then write them a third time, while appends are already waiting for it. */
+/* Return how many bytes the disk could write in the time that the fsyncs of a checkpoint take. */
+static uint64_t fsync_cost_bytes(const struct shard *shard)
+{
+    return (2 * (uint64_t)shard->cache.active_logs + CHECKPOINT_OWN_FSYNCS) * FSYNC_COST_BYTES;
+}
+
+/* Return whether a checkpoint would cost more than another WAL file, or would store more than one
+ * WAL write's worth of uncommitted batches. The disk would then write those a third time, while
+ * appends are already waiting for it. */
 static bool checkpoint_is_costly(const struct shard *shard)
 {
-    return unflushable_bytes(shard) > WAL_FLUSH_BYTES_TARGET_DEFAULT;
+    return fsync_cost_bytes(shard) > WAL_FILE_BYTES_DEFAULT ||
+           unflushable_bytes(shard) > WAL_FLUSH_BYTES_TARGET_DEFAULT;
 }
 
 /* Return whether a new checkpoint would be much smaller than the last one. It must be less than
@@ -87,9 +95,8 @@ void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes)
     }
     /* These bytes are written twice, to the WAL and to the segment. Request a checkpoint once the
      * extra writes have cost as much as the checkpoint's fsyncs will. */
-    uint64_t fsync_count = 2 * (uint64_t)shard->cache.active_logs + CHECKPOINT_OWN_FSYNCS;
     checkpoint->bypass_missed_bytes += bytes;
-    if (checkpoint->bypass_missed_bytes >= fsync_count * FSYNC_COST_BYTES) {
+    if (checkpoint->bypass_missed_bytes >= fsync_cost_bytes(shard)) {
         shard_checkpoint_request(shard);
     }
 }
@@ -292,8 +299,46 @@ static struct partition *skip_finished_logs(struct partition *partition)
     return partition;
 }
 
-/* Start write or sync jobs for the logs that are not yet synced far enough for the checkpoint.
- * Returns whether all logs are. */
+static uint32_t count_syncs(const struct shard *shard)
+{
+    uint32_t count = 0;
+
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
+        const struct work *work = &shard->works[index];
+        count += work->state != WORK_STATE_FREE && work->kind == WORK_SYNC;
+    }
+    return count;
+}
+
+/* Start write or sync jobs for the next logs that are not yet synced far enough, until the shard
+ * has no free job slot, or runs @syncs_max syncs. */
+static void start_jobs(struct shard *shard, uint32_t syncs_max)
+{
+    struct partition *partition = shard->checkpoint.next;
+
+    for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
+        bool is_ready = log_is_ready(partition);
+        if (is_ready && looked < SHARD_JOBS_MAX) {
+            (void)poll_snapshot(partition);
+        }
+        if (!is_ready && (!shard_work_free(shard) || count_syncs(shard) >= syncs_max)) {
+            return;
+        }
+        if (!is_ready) {
+            (void)flush_advance(partition, sync_target(partition));
+        }
+        partition = partition->next;
+    }
+}
+
+void checkpoint_claim_jobs(struct shard *shard, uint64_t now_ns)
+{
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING && !flush_is_paused(shard, now_ns)) {
+        start_jobs(shard, CHECKPOINT_CLAIMED_JOBS_MAX);
+    }
+}
+
+/* Start the checkpoint's jobs in all free slots. Returns whether all logs are synced far enough. */
 static bool checkpoint_flush(struct shard *shard)
 {
     /* Skip the logs that are already synced far enough for the checkpoint. A later commit can give
@@ -302,18 +347,7 @@ static bool checkpoint_flush(struct shard *shard)
     if (!shard->checkpoint.next) {
         shard->checkpoint.next = skip_finished_logs(shard->partitions);
     }
-    struct partition *partition = shard->checkpoint.next;
-    for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
-        bool is_ready = log_is_ready(partition);
-        if (is_ready && looked < SHARD_JOBS_MAX) {
-            (void)poll_snapshot(partition);
-        }
-        if (!is_ready && !flush_advance(partition, sync_target(partition)) &&
-            !shard_work_free(shard)) {
-            break;
-        }
-        partition = partition->next;
-    }
+    start_jobs(shard, SHARD_JOBS_MAX);
     return !shard->checkpoint.next;
 }
 

@@ -799,6 +799,7 @@ void shard_flush_step(struct shard *shard)
         shard->flush.is_requested = false;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
+    checkpoint_claim_jobs(shard, now_ns);
     struct work *work = shard_work_free(shard);
     struct partition *partition = flush_next(shard, now_ns);
     while (work && partition && flush_plan_append(partition, work)) {

@@ -673,6 +673,10 @@ bool flush_hasten_sync(struct partition *partition, int64_t offset);
 /** Write the cached batches of @partition to segments now, without running the event loop. */
 enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct pyr_error *reterr);
 
+/** Let the running checkpoint take its share of the job slots. Under overload, flushes would
+ * otherwise take every slot until the WAL is full, and all appends would then stop for seconds. */
+void checkpoint_claim_jobs(struct shard *shard, uint64_t now_ns);
+
 /** Advance the current checkpoint, or start one if it is due. */
 void shard_checkpoint_step(struct shard *shard);
 

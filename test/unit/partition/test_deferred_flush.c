@@ -136,3 +136,43 @@ TEST(paced_checkpoint, waits_for_many_changed_logs_unless_space_is_low)
         shard_case_destroy(&crowd);
     }
 }
+
+/* Try to append one record to @log, which may have to wait. */
+static void offer_record(struct partition *log)
+{
+    uint8_t batch[BLOCK_BYTES];
+    size_t bytes =
+        shard_case_build(&crowd, 0, log->offset_end, 1, (struct bytes_mut){batch, sizeof batch});
+    struct bytes_mut space;
+    int64_t offset = 0;
+
+    if (partition_reserve(log, bytes, &space, nullptr) != PYR_OK) {
+        return;
+    }
+    memcpy(space.data, batch, bytes);
+    if (partition_append(log, bytes, 0, &offset, nullptr) != PYR_OK) {
+        partition_unreserve(log);
+    }
+    CHECK_INT(partition_commit_to(log, log->offset_durable, nullptr), PYR_OK);
+}
+
+TEST(paced_checkpoint, ends_before_the_wal_is_full_although_flushes_want_every_job_slot)
+{
+    struct wal_usage usage;
+    crowd_open(sim_disk_create(), 16 * MIB);
+    CHECK_INT(shard_save(crowd.shard, nullptr), PYR_OK);
+    uint64_t count = crowd.shard->checkpoint.count;
+    crowd_append(true);
+    shard_checkpoint_request(crowd.shard);
+
+    for (int turn = 0; crowd.shard->checkpoint.count == count; turn++) {
+        for (int index = 0; index < 4; index++) {
+            offer_record(crowd_logs[(4 * turn + index) % LOGS]);
+        }
+        shard_flush_request(crowd.shard);
+        shard_case_tick(&crowd);
+        wal_usage(crowd.shard->wal, &usage);
+        CHECK(usage.files_used < usage.files_max / 2);
+    }
+    shard_case_destroy(&crowd);
+}
