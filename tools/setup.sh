@@ -47,6 +47,7 @@ packages_run=(
 packages_cross=(clang-22 binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu)
 packages_package=(
     debhelper dpkg-dev make patch nasm buildah python3-venv ca-certificates debian-archive-keyring
+    kcat libclang-rt-22-dev lld-22 llvm-22 # For the profile of the programs, and to optimize them while linking.
     "${packages_cross[@]}"
 )
 packages_test=(

@@ -3,15 +3,16 @@
 
 import gzip
 import json
+import platform
 import shutil
 import tarfile
 from pathlib import Path
 
-from . import libraries
-from .target import OUTPUT, ROOT, VERSION, run, source_time
+from . import libraries, training
+from .target import OUTPUT, ROOT, TARGETS, VERSION, WORK, run, source_time
 
 PROGRAMS = ["pyralog", "pyralog-load"]
-LIBRARY = "src/lib/libpyralog.a"
+PROGRAM_TARGETS = [f"src/cli/{name}" for name in PROGRAMS]
 # Debian's copyright files refer to these texts.
 COMMON_LICENSES = ["GPL-3", "LGPL-2.1", "MPL-2.0", "BSD"]
 NOTICE = """Pyralog is licensed under Apache-2.0; see ../LICENSE. Its programs contain the libraries below, and the container image also
@@ -46,10 +47,12 @@ pkg_config_libdir = '{target.libdir}/pkgconfig'
     return path
 
 
-def compile_programs(target):
-    if not (target.build / "build.ninja").exists():
+def compile_in(directory, target, names, flags=()):
+    """Build the Meson targets @names in @directory. A new directory gets @flags for compiling and linking."""
+    if not (directory / "build.ninja").exists():
         features = [f"-D{name}=enabled" for name in ("zstd", "snappy", "sqlite", "rdkafka", "protobuf")]
         # Snappy is written in C++, and its static library does not say so.
+        link_flags = [*flags, "-fuse-ld=lld"] if flags else []
         run(
             "meson",
             "setup",
@@ -59,12 +62,37 @@ def compile_programs(target):
             "-Dprefer_static=true",
             "-Dtests=disabled",
             *features,
-            "-Dc_link_args=-lstdc++",
+            f"-Dc_args={list(flags)!r}",
+            f"-Dc_link_args={[*link_flags, '-lstdc++']!r}",
+            f"-Dcpp_link_args={link_flags!r}",
             f"-Ddygraphs={target.sysroot}/usr/share/javascript/dygraphs/dygraph.min.js",
-            target.build,
+            directory,
             ROOT,
         )
-    run("ninja", "-C", target.build, LIBRARY, *(f"src/cli/{name}" for name in PROGRAMS))
+    run("ninja", "-C", directory, *names)
+
+
+def provide_profile(report):
+    """Return the profile of this commit, which serves all architectures. Train on this machine unless that is done."""
+    profile = WORK / f"{source_time()}.profdata"
+    if not profile.exists():
+        host = next(target for target in TARGETS.values() if target.cpu == platform.machine())
+        libraries.provide(host, report)
+        report("compiling Pyralog for training")
+        compile_in(host.directory / "training", host, PROGRAM_TARGETS, ["-fprofile-generate"])
+        report("training")
+        training.train(host.directory / "training", profile)
+    return profile
+
+
+def compile_programs(target, profile):
+    """Build the programs with @profile and link-time optimization, and return their directory."""
+    directory = target.directory / f"programs-{profile.stem}"
+    for other in set(target.directory.glob("programs-*")) - {directory}:
+        shutil.rmtree(other)
+    # Functions that differ between the architectures have no usable counts, and the compiler would warn of each.
+    compile_in(directory, target, PROGRAM_TARGETS, [f"-fprofile-use={profile}", "-Wno-backend-plugin", "-flto=thin"])
+    return directory / "src" / "cli"
 
 
 def bill_of_materials(components):
@@ -106,12 +134,13 @@ def write_licenses(components, tree):
 def prepare(target, report):
     """Build the files of the archive in target.tree. The image and the wheel are made from them too."""
     components = sorted(libraries.provide(target, report), key=lambda row: row["name"])
+    profile = provide_profile(report)
     report("compiling Pyralog")
-    compile_programs(target)
+    programs = compile_programs(target, profile)
     shutil.rmtree(target.tree, ignore_errors=True)
     target.tree.mkdir()
     for name in PROGRAMS:  # The function names stay, for profiles.
-        run(f"{target.triplet}-strip", "--strip-debug", "-o", target.tree / name, target.build / "src" / "cli" / name)
+        run(f"{target.triplet}-strip", "--strip-debug", "-o", target.tree / name, programs / name)
     write_licenses(components, target.tree)
     shutil.copy(ROOT / "packaging" / "README.txt", target.tree)
     shutil.copy(target.tree / "components.json", OUTPUT / f"pyralog-{VERSION}-components.json")

@@ -39,7 +39,7 @@ class Target:
 
     @property
     def build(self):
-        """Meson's build directory."""
+        """Meson's build directory for the library."""
         return self.directory / "pyralog"
 
     @property
@@ -87,7 +87,7 @@ def run(*command, env=None, **options):
 
 @functools.cache
 def source_time():
-    """Return the time that all packed files get, so that the same commit gives the same packages."""
+    """Return the time that all packed files get, so that the same commit and profile give the same packages."""
     if "SOURCE_DATE_EPOCH" in os.environ:
         return int(os.environ["SOURCE_DATE_EPOCH"])
     if (ROOT / ".git").exists():

@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from .libraries import CFLAGS
+from . import archive
 from .target import OUTPUT, ROOT, VERSION, WORK, run
 
 TOOLS = ["setuptools==84.2.1", "cffi==2.1.1", "auditwheel==6.8.2", "patchelf==0.19.3.0"]
@@ -24,6 +25,7 @@ def install_tools():
 
 
 def pack(target):
+    archive.compile_in(target.build, target, ["src/lib/libpyralog.a"])
     programs = install_tools()
     compiler = shlex.join(target.compiler)
     old_glibc = target.directory / "old_glibc.o"
