@@ -57,13 +57,17 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
 
 static bool has_all_trials(const struct disk_scheduler *scheduler)
 {
-    return scheduler->with_flag.count >= DISK_SYNC_TRIALS &&
-           scheduler->separate.count >= DISK_SYNC_TRIALS;
+    return scheduler->separate.count >= DISK_SYNC_TRIALS;
 }
 
 bool disk_scheduler_is_trial(const struct disk_scheduler *scheduler, uint64_t bytes)
 {
-    return scheduler && bytes < DISK_STEP_BYTES_MIN && !has_all_trials(scheduler);
+    if (!scheduler || bytes >= DISK_STEP_BYTES_MIN) {
+        return false;
+    }
+    bool is_flag_fast =
+        scheduler->with_flag.count > 0 && scheduler->with_flag.fastest_ns < DISK_SYNC_SLOW_NS;
+    return !is_flag_fast && !has_all_trials(scheduler);
 }
 
 void disk_scheduler_on_trial(struct disk_scheduler *scheduler,
@@ -80,7 +84,7 @@ void disk_scheduler_on_trial(struct disk_scheduler *scheduler,
 bool disk_scheduler_syncs_separately(const struct disk_scheduler *scheduler, uint64_t bytes)
 {
     if (disk_scheduler_is_trial(scheduler, bytes)) {
-        return scheduler->separate.count < scheduler->with_flag.count;
+        return scheduler->separate.count + DISK_SYNC_TRIALS <= scheduler->with_flag.count;
     }
     /* A separate sync costs a second request, and also waits for the device's other writes. */
     return scheduler && has_all_trials(scheduler) &&

@@ -20,7 +20,8 @@
  *
  * The scheduler also picks how the WAL makes a write durable. Some consumer SSDs take twice as long
  * for one RWF_DSYNC write as for a write and an fdatasync. So the first small durable writes are
- * trials, which alternate between the two methods.
+ * trials. They use the flag, and end as soon as it proves fast. Otherwise DISK_SYNC_TRIALS more of
+ * each method alternate.
  *
  * Invariants:
  *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.
@@ -51,7 +52,8 @@
 #define DISK_WAIT_NS_MAX    UINT64_C(200000000)
 #define DISK_IDLE_NS        UINT64_C(50000000) /* The disk is idle this long after an append. */
 #define BACKLOG_FULL        1000U
-#define DISK_SYNC_TRIALS    16U /* For each method. */
+#define DISK_SYNC_TRIALS    16U
+#define DISK_SYNC_SLOW_NS   UINT64_C(2000000) /* A faster RWF_DSYNC write ends the trials. */
 
 struct io;
 

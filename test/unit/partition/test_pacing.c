@@ -294,7 +294,7 @@ TEST(pacing, compaction_frees_its_input_in_steps)
 /* Return the mean time of a lone append after the trials, on a disk with these extra latencies. */
 static uint64_t settled_append_ns(uint64_t with_flag_ns, uint64_t separate_ns)
 {
-    enum { TRIALS = 2 * DISK_SYNC_TRIALS, MEASURED = 50 };
+    enum { TRIALS = 3 * DISK_SYNC_TRIALS, MEASURED = 50 };
 
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture fixture;
@@ -322,5 +322,5 @@ static uint64_t settled_append_ns(uint64_t with_flag_ns, uint64_t separate_ns)
 TEST(pacing, the_wal_makes_its_writes_durable_by_the_faster_method)
 {
     CHECK(settled_append_ns(4000 * NS_PER_US, 1700 * NS_PER_US) < 2 * MS);
-    CHECK(settled_append_ns(1700 * NS_PER_US, 4000 * NS_PER_US) < 2 * MS);
+    CHECK(settled_append_ns(2500 * NS_PER_US, 4000 * NS_PER_US) < 3 * MS);
 }
