@@ -58,7 +58,7 @@ def test_consumer_and_watch_notice_a_recreated_topic(client, name):
                 assert consumer.poll(SECONDS_MAX) is None
     assert [consumer.poll(SECONDS_MAX).offset for _ in range(5)] == list(range(5))
     for _ in range(10):
-        with pytest.raises(pyralog.NotFoundError):
+        with pytest.raises(pyralog.ClosedError):
             next(watch)
 
 

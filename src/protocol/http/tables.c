@@ -410,6 +410,9 @@ static bool watch_stream_next(struct http_request *request)
             event_finish(request->out, table); /* This also keeps the connection active. */
         }
     }
+    if (err == PYR_ERR_CLOSED) { /* The table was deleted. Over HTTP, "closed" means a node. */
+        err = err_recode(&error, PYR_ERR_NOT_FOUND);
+    }
     return err == PYR_OK || err == PYR_ERR_TIMEOUT || records_end_stream(request->out, &error);
 }
 
