@@ -32,6 +32,6 @@ void client_waiter_init(struct client_waiter *waiter, struct client *client);
 /** Let one client_waiter_wait return. From then on, its thread may free @waiter. Thread-safe. */
 void client_waiter_post(struct client_waiter *waiter);
 
-/** Take one post of @waiter. Return false if the monotonic time @deadline_ns passes first. It may be
- * 0 or IO_TIME_NEVER. The caller holds no lock of the client. */
+/** Take one post of @waiter. Return false if the monotonic time @deadline_ns passes first. It may
+ * be 0 or IO_TIME_NEVER. The caller holds no lock of the client. */
 bool client_waiter_wait(struct client_waiter *waiter, uint64_t deadline_ns);

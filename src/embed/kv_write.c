@@ -258,11 +258,7 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
                    bytes, kv->memory_max, bytes_max);
 }
 
-/* Write, retrying while a full table can free memory by expiry or eviction. */
-enum pyr_err kv_write_checked(struct pyr_kv *kv,
-                              const struct kv_write_call *call,
-                              struct pyr_receipt *ret_receipt,
-                              struct pyr_error *reterr)
+static enum pyr_err check_call(const struct kv_write_call *call, struct pyr_error *reterr)
 {
     if (!call->reads && (!call->writes || call->count == 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
@@ -273,6 +269,16 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
                            "a change has a version, but no condition; set PYR_KV_IF_VERSION");
         }
     }
+    return PYR_OK;
+}
+
+/* Write, retrying while a full table can free memory by expiry or eviction. */
+enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                              const struct kv_write_call *call,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr)
+{
+    TRY(check_call(call, reterr));
     if (kv->served) {
         return served_write(kv->served, call, ret_receipt, reterr);
     }

@@ -82,6 +82,17 @@ static struct posix_loop *posix_of(struct io_loop *loop)
 
 /* -- Execution -- */
 
+static int perform_write(struct io *io, const struct io_op *op, size_t *ret_count)
+{
+    const struct bytes span = {.data = op->data, .count = op->count};
+
+    if (!op->is_durable || !op->syncs_separately) {
+        return io->ops->write_at(io, op->file, span, op->position, op->is_durable, ret_count);
+    }
+    TRY_ERRNO(io->ops->write_at(io, op->file, span, op->position, false, ret_count));
+    return io->ops->sync(io, op->file); /* IO-2 */
+}
+
 /* Make the system call for @op, and store its result in @op. */
 static void perform(struct io_op *op)
 {
@@ -95,16 +106,9 @@ static void perform(struct io_op *op)
         error = io->ops->read_at(io, op->file, span, op->position, &count);
         break;
     }
-    case IO_OP_WRITE: {
-        struct bytes span = {.data = op->data, .count = op->count};
-        bool must_sync = op->is_durable && op->syncs_separately;
-        error = io->ops->write_at(io, op->file, span, op->position, op->is_durable && !must_sync,
-                                  &count);
-        if (error == 0 && must_sync) {
-            error = io->ops->sync(io, op->file); /* IO-2 */
-        }
+    case IO_OP_WRITE:
+        error = perform_write(io, op, &count);
         break;
-    }
     case IO_OP_SYNC:
         error = io->ops->sync(io, op->file);
         break;

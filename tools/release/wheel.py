@@ -6,8 +6,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from .libraries import CFLAGS
 from . import archive
+from .libraries import CFLAGS
 from .target import OUTPUT, ROOT, VERSION, WORK, run
 
 TOOLS = ["setuptools==84.2.1", "cffi==2.1.1", "auditwheel==6.8.2", "patchelf==0.19.3.0"]
