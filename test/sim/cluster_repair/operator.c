@@ -11,7 +11,8 @@
 #include "sim/cluster_repair/internal.h"
 #include "sim/io/damage.h"
 
-enum { RECOVERY_SECONDS_MAX = 180, ACCEPT_ATTEMPTS_MAX = 20 };
+/* A check of a log takes 10 s if a peer is silent, and the operator must outwait it. */
+enum { RECOVERY_SECONDS_MAX = 180, ACCEPT_ATTEMPTS_MAX = 100 };
 
 bool operator_accept_loss(struct run *run, enum sim_txn_log log, bool is_first)
 {
