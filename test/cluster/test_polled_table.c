@@ -53,9 +53,9 @@ static bool must_repeat(struct pyr_kv *kv, enum pyr_err err, enum pyr_err expect
     return false;
 }
 
-#define EXPECT(kv, call, expected)            \
-    while (must_repeat(kv, call, expected)) { \
-    }
+#define EXPECT(kv, call, expected) \
+    do {                           \
+    } while (must_repeat(kv, call, expected))
 
 static void await_results(struct pyr_kv *kv, const struct results *results, int count)
 {
