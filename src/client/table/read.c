@@ -269,7 +269,9 @@ static enum pyr_err requests_accept(struct served_reader *reader,
         } else if (call->error.code != PYR_OK) {
             bool may_lack_index = !reader->lookup && reader->range.index;
             err = served_read_result(reader->table, call, reterr);
-            err = may_lack_index ? err : served_recode_deleted(err, reterr);
+            if (!may_lack_index) {
+                err = served_recode_deleted(err, reterr);
+            }
         } else if (call->response.kind != reader->requests[index].message.kind + 1) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");

@@ -231,7 +231,9 @@ static int sync_blocks(struct io *io,
         errnum = 0; /* Replay has already counted these batches as missing. */
     } else if (errnum == 0 && !device_has_blocks(io, path, blocks, position, scratch)) {
         errnum = io_write_whole(io, file, blocks, position, false);
-        errnum = errnum == 0 ? io_sync(io, file) : errnum;
+        if (errnum == 0) {
+            errnum = io_sync(io, file);
+        }
     }
     io_free(io, data);
     return errnum;
