@@ -539,6 +539,9 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
                        rebuild->dir, info->identity.offset_base);
     }
     rebuild->offset_damaged = info->end.offset;
+    /* Any batch of the interval may be an abort marker. A count of one would not do, because gap.c
+     * subtracts the intact markers, and would then take a lost one for a commit. */
+    info->end.abort_count += ((known->position - info->end.position) / BATCH_HEADER_BYTES) + 1;
     info->is_stride_due =
         known->offset / SEGMENT_STRIDE_OFFSETS > info->end.offset / SEGMENT_STRIDE_OFFSETS;
     info->end.offset = known->offset;
@@ -550,7 +553,6 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
         info->end.timestamp_max = known->timestamp_max;
         info->end.timestamp_offset = (uint32_t)(known->offset - 1 - info->identity.offset_base);
     }
-    info->end.abort_count++; /* The interval may have an abort marker, which no search may miss. */
     return PYR_OK;
 }
 
