@@ -253,6 +253,19 @@ static void cursor_note_version(struct served_reader *reader,
     cursor->is_pinned = reader->is_pinned;
 }
 
+/* Return the error of the failed @call. In an index scan, PYR_ERR_NOT_FOUND may mean the index. */
+static enum pyr_err request_error(const struct served_reader *reader,
+                                  const struct client_call *call,
+                                  struct pyr_error *reterr)
+{
+    enum pyr_err err = served_read_result(reader->table, call, reterr);
+
+    if (!reader->lookup && reader->range.index) {
+        return err;
+    }
+    return served_recode_deleted(err, reterr);
+}
+
 /* Accept the responses to the requests of @reader, which have all completed. */
 static enum pyr_err requests_accept(struct served_reader *reader,
                                     void *arg,
@@ -267,11 +280,7 @@ static enum pyr_err requests_accept(struct served_reader *reader,
         if (err != PYR_OK) {
             /* An earlier response has already made the read fail, so only release this one. */
         } else if (call->error.code != PYR_OK) {
-            bool may_lack_index = !reader->lookup && reader->range.index;
-            err = served_read_result(reader->table, call, reterr);
-            if (!may_lack_index) {
-                err = served_recode_deleted(err, reterr);
-            }
+            err = request_error(reader, call, reterr);
         } else if (call->response.kind != reader->requests[index].message.kind + 1) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
